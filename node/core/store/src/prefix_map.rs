@@ -24,7 +24,7 @@ pub struct PrefixMap<T> {
     shortest: usize,
     /// Turns eight bytes into the hash of the head that they begin with. No two heads have the same.
     factor: u64,
-    /// The hashes themselves, for the few keys whose place matches by chance.
+    /// The full hashes. They rule out the few keys that share a place by chance.
     exact_heads: HashSet<u64, FixedState>,
 }
 

@@ -35,8 +35,8 @@ pub(super) struct Lane {
     /// Slots whose next completed scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
-    /// For each slot, the regions of which its last scan has claimed less than it had seen, as bits. Another scan would
-    /// do the same while the same origins speak.
+    /// For each slot, the regions for which the last scan has lowered its claim, as bits. Another scan would do the
+    /// same until an origin begins or ends.
     pub(super) held_back: BTreeMap<Slot, u64>,
     /// If the consumer is another region: the latest time that it had seen of this region when the feed began.
     pub(super) overlap: Option<Time>,
@@ -74,7 +74,7 @@ impl Lane {
         }
     }
 
-    /// Returns the slots whose last scan has held back what it had seen of a region.
+    /// Returns the slots in which the last scan has lowered its claim for a region.
     pub(super) fn held_back_of(&self, region: RegionId) -> BTreeSet<Slot> {
         self.held_back.iter().filter(|(_, regions)| *regions & bit(region) != 0).map(|(slot, _)| *slot).collect()
     }

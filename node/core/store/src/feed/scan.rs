@@ -342,8 +342,8 @@ fn tell_traces(
 }
 
 /// Lowers what a scan has `claimed`, so that a consumer that has seen `since` waits for the feed of a write that is
-/// `lacked` here. That is not necessary as far as the piece says that writes are lost. Returns the bit of the region
-/// whose claim it has lowered, or zero.
+/// `lacked` here. That is not necessary as far as the piece says that writes are lost. Returns the bit of the write's
+/// region if the claim was lowered, or else zero.
 fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) -> u64 {
     let region = lacked.origin.region();
     let settled = if context.is_blank(since) { context.settled(stripe) } else { Time::ZERO };

@@ -52,7 +52,7 @@ impl Stripe {
         self.table_mut(at.slot).has_early_drops = true;
         self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
         let held = Entry::at(&self.heap, handle);
-        // Nobody else can hold an older value. Markers would make the hits depend on the rate of evictions.
+        // No other node can hold an older value. Markers would make the hits depend on the rate of evictions.
         if self.sharing(held.key()) == Sharing::Alone && !held.is_fill() && self.fills.is_hold_over(held.newest().time)
         {
             self.forget_as(at.slot, handle, false);
