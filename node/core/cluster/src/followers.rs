@@ -29,9 +29,9 @@ pub struct Follower {
     pub offset: u64,
     /// It has everything that the log contained at this moment of the primary's monotonic time, from any origin.
     pub as_of: Duration,
-    /// When it last acknowledged something, in monotonic time.
+    /// When it last connected or acknowledged something, in monotonic time.
     pub heard: Duration,
-    /// While it has failed by the map: when it had last acknowledged something before that.
+    /// While it has failed by the map: when it was last heard before that.
     pub heard_before_failure: Option<Duration>,
 }
 
@@ -67,6 +67,13 @@ impl Followers {
     /// Removes all followers.
     pub fn clear(&mut self) {
         self.0.clear();
+    }
+
+    /// Records that a follower has said what it lacks, at `heard`. Call it before its feed reads the store.
+    pub fn connected(&mut self, node: NodeId, since: Epoch, heard: Duration) {
+        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+            follower.heard = heard;
+        }
     }
 
     /// Records that a follower has acknowledged a batch, at `heard`.
@@ -109,9 +116,11 @@ impl Followers {
     }
 
     /// Returns whether a failover keeps what the log contained at a moment: a replica has that, or none could succeed.
-    /// A replica cannot if it is loading its first copy, or has failed by the `map` and has not followed since. One that
-    /// follows again counts at once: this node may be cut off before the map with its recovery arrives. That also
-    /// breaks the feed, so the replica counts until this node's `lease` would have ended.
+    /// A replica cannot if it is loading its first copy, or has failed by the `map` and has not connected since.
+    ///
+    /// One that connects again counts at once, so it has all acknowledged writes when it is online. This node may be cut
+    /// off before the map with the recovery arrives. That also breaks the feed, so the replica counts until this node's
+    /// `lease` would have ended.
     pub fn keep(
         &self,
         moment: Duration,

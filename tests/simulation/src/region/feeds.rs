@@ -271,6 +271,10 @@ impl Region {
         self.load.count_unused_as_seen(&mut seen, &process.store);
         let Some(source) = process.sources.iter_mut().find(|source| source.connection == connection) else { return };
         source.heard = self.now;
+        let target = &source.outflow.target;
+        if let Some(known) = target.among(&mut process.followers, &mut process.movers) {
+            known.connected(target.node, target.since(), process.clock.at(self.now).monotonic);
+        }
         source.feed = Some(source.outflow.begin_feed(&process.store, consumer, (whole, seen), host!(process)));
     }
 

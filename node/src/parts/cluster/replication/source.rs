@@ -161,6 +161,10 @@ impl Source for Feeding<'_> {
             Want::Resume(seen) => (false, seen),
             Want::Later => return None,
         };
+        let target = &self.outflow.target;
+        if let Some(known) = self.shared.followers_with(target) {
+            known.lock().connected(target.node, target.since(), self.shared.clock.now().monotonic);
+        }
         let feed = self.outflow.begin_feed(store, consumer, (is_clone, seen), self.shared);
         let Target { address, purpose, .. } = &self.outflow.target;
         let scans = feed.slots_waiting();

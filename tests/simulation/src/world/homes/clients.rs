@@ -160,7 +160,10 @@ impl Homes {
             let Some((place, process)) = owner.map(|index| ((region, index), world.process((region, index)))) else {
                 continue;
             };
-            let serves = world.is_running(place) && process.would_write(slot, process.clock.at(world.now).monotonic);
+            // What a primary has when it is cut off may never reach its successor.
+            let serves = world.is_running(place)
+                && world.regions[region].cut_off.is_none_or(|(index, _)| index != place.1)
+                && process.would_write(slot, process.clock.at(world.now).monotonic);
             if !serves || process.speaks.is_none() || !token.is_reached_in(&process.store, &SlotSet::from_iter([slot]))
             {
                 continue;
