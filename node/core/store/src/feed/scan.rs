@@ -27,7 +27,7 @@
 
 use std::collections::BTreeSet;
 
-use clock::{Origin, Stamp, Time};
+use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
@@ -194,7 +194,8 @@ impl Scan {
         let is_third = |origin: Origin| ![context.own, context.consumer.region()].contains(&origin.region());
         let is_level = |origin| is_third(origin) && reached.listed(origin).is_some_and(|time| time > Time::ZERO);
         let counts = |origin: &Origin| is_behind(*origin) || context.matrix.speaks(*origin, slot) && !is_level(*origin);
-        let low = origins.filter(counts).map(|origin| since.at(origin)).min().unwrap_or(Time::ZERO);
+        let low = origins.filter(counts).map(|origin| lacks_after(origin, &since, &reached, context)).min();
+        let low = low.unwrap_or(Time::ZERO);
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
             Stage::Beginning { is_run: true }
         } else {
@@ -314,6 +315,23 @@ impl Scan {
         (self.stage, self.position) = (Stage::Sending, stopped.unwrap_or_default());
         stopped.is_none()
     }
+}
+
+/// Returns a time below all writes of an origin that a consumer lacks. It has seen `since`, and this node has `reached`
+/// more.
+///
+/// An origin may have begun and ended during a cut. By succession its stamps lie above the watermarks of its
+/// predecessors, so that is no reason to send a slot whole.
+fn lacks_after(origin: Origin, since: &Seen, reached: &Seen, context: &Context<'_>) -> Time {
+    let (seen, is_real) = (since.at(origin), |origin: Origin| origin.incarnation() != Incarnation::UNBORN);
+    if seen > since.base() || !is_real(origin) || context.other_region().is_none() {
+        return seen;
+    }
+    let is_predecessor = |&(other, time): &(Origin, Time)| {
+        other.region() == origin.region() && is_real(other) && context.matrix.birth(other) < time
+    };
+    let watermarks = since.iter().filter(is_predecessor).map(|(_, time)| time);
+    watermarks.filter(|time| *time < reached.at(origin)).fold(seen, Time::max)
 }
 
 fn tell_traces(

@@ -6,7 +6,7 @@ use clock::Time;
 use node_protocol::slot::Slot;
 use node_store::Store;
 
-use super::{Link, copies::move_slot, node, replica_of, send_all};
+use super::{Link, copies::move_slot, node, replica_of, run, send_all, settle};
 use crate::support::{at_ms, origin, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -52,4 +52,21 @@ fn successor_with_a_slower_clock_stamps_above_the_last_watermark() {
 #[test]
 fn successor_does_not_follow_a_clock_that_is_wrong() {
     assert!(first_stamps(3_600_000).iter().all(|time| *time < at_ms(1_002).wall));
+}
+
+#[test]
+fn primaries_that_come_and_go_during_a_cut_cause_no_full_copy() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    (0..20).for_each(|number| _ = run(us, &format!("SET {{t}}{number} old"), 1));
+    run(us, "DEL {t}0", 2);
+    settle(&[us, eu], 10);
+    assert_eq!(us.census().tombstones, 0, "the slot has a floor");
+    for (incarnation, ms) in [(1, 100), (2, 200)] {
+        us.begin_incarnation(origin(1, incarnation), at_ms(ms).wall, at_ms(ms).wall);
+        run(us, &format!("SET {{t}}{incarnation} new"), ms + 1);
+    }
+    let mut link = Link::new(us, eu, 300);
+    link.flow(300);
+    assert_eq!(["GET {t}1", "GET {t}2", "GET {t}3"].map(|line| run(eu, line, 300)), [["new"], ["new"], ["old"]]);
+    assert_eq!(link.values, 2);
 }
