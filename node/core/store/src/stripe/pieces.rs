@@ -160,12 +160,16 @@ impl Stripe {
 
     /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has
     /// forgotten removals that have not come here, and has not said of which members.
-    fn note_raised_floor(&mut self, &Arrival { at, key, sender, .. }: &Arrival<'_>, gone: Stamp, is_behind: bool) {
+    fn note_raised_floor(&mut self, arrival: &Arrival<'_>, gone: Stamp, is_behind: bool) {
+        let &Arrival { at, key, content, sender, .. } = arrival;
         if is_behind && sender.is_scanning {
             // A scan would have brought their traces.
             self.floor_mut(at.slot).note_untraced(gone);
         } else if is_behind && sender.source != Source::Original {
             self.add_traces(at.slot, &[Trace::of_key(key)], gone);
+        } else if sender.source != Source::Region && content.ends_only_seen {
+            // Finality: another node of this region has forgotten first, so this one may never do that itself.
+            self.note_settled(at.slot, gone, self.to_list(at.slot, key, gone));
         }
     }
 
