@@ -16,7 +16,7 @@ use clock::{Stamp, Time};
 
 use super::{
     coding::{Reader, put_number, put_stamp},
-    head::just_under,
+    head::just_before,
     order::Shape,
 };
 use crate::{
@@ -168,7 +168,9 @@ impl Share {
     /// Returns the cell that may have grown since it was taken, and a stamp that none of its increments exceeds.
     fn rest(&self) -> Option<(&Cell, Stamp)> {
         self.taken.as_ref().filter(|taken| taken.last < self.last)?;
-        let end = self.untouched().first().map_or(self.last, |next| just_under(next.first));
+        // The stamp keeps a real origin, since a merge asks whether it was seen.
+        let before = |next: &Cell| Stamp { time: just_before(next.first.time), ..next.first };
+        let end = self.untouched().first().map_or(self.last, before);
         Some((&self.cells[self.touched().checked_sub(1)?], end))
     }
 

@@ -113,6 +113,7 @@ impl Stripe {
         };
         // An expiry has to end its part first, and a remainder may still get its older one.
         if head.end().is_some_and(|end| end.time <= write.time)
+            || write.time <= head.dropped
             || self.lacks.contains(at.slot, key)
             || !head.latest.covers(write)
         {
