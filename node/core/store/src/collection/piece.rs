@@ -147,6 +147,11 @@ impl<'a> Content<'a> {
         Self { shape, extent, ends_only_seen: true, ..Self::of_counter(head, Leaf::default()) }
     }
 
+    /// Returns whether a node has sent this whole copy. One [of an ended collection](Self::of_ended) is made up here.
+    pub(super) const fn has_source(&self) -> bool {
+        self.regions != 0
+    }
+
     const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
         Self {
             shape: Shape::Counter,

@@ -197,6 +197,14 @@ impl Head {
         });
     }
 
+    /// Stops serving a remainder whose original has dropped it. The members stay.
+    ///
+    /// Agreement: a primary gets the older part, evicts it before its replica has it, and hands over. No region would
+    /// send that part again.
+    pub(super) fn hide_remainder(&mut self) {
+        self.lost = self.lost.max(std::mem::take(&mut self.dropped));
+    }
+
     /// Ends what a remainder leaves out, for a node that knows no remainders.
     pub(super) fn end_dropped(&mut self) {
         if self.dropped > Time::ZERO {

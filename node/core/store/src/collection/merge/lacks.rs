@@ -25,6 +25,9 @@ impl Collection {
             first.into_iter().for_each(|first| self.head.lack(first));
         }
         self.await_creation(piece, witness);
+        if witness.is_copy() && !piece.can_vouch() {
+            self.head.hide_remainder();
+        }
     }
 
     /// Notes the lacks that were not `known`. Copies of this node have to learn of one before they count its write as
@@ -147,7 +150,8 @@ impl Collection {
             || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();
         // Readers of a remainder would get a part of the older members.
         let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
-        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || !would_mix && has_all())
+        let is_complete = || piece.has_source() && !would_mix && has_all();
+        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || is_complete())
     }
 
     /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.
