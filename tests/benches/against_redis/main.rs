@@ -7,13 +7,14 @@
 //! ```text
 //! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [PART…]]
 //! ```
-//! The parts are `strings`, `values`, `collections`, `streams`, `channels` and `memory`. The part `values` draws
-//! `docs/value_sizes.svg`.
+//! The parts are `strings`, `values`, `collections`, `streams`, `channels`, `memory` and [`linked`]. The part `values`
+//! draws `docs/value_sizes.svg`.
 //! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
 //! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
 
 #[path = "../flood/mod.rs"]
 mod flood;
+mod linked;
 mod plot;
 mod values;
 
@@ -37,6 +38,8 @@ const CORES: [usize; 2] = [0, 1];
 const KEYS: u64 = 1_000_000;
 const MEMBERS: u64 = 100_000;
 const ROUNDS: usize = 5;
+/// The arguments of Valkey and Redis.
+const PEER: [&str; 6] = ["--save", "", "--bind", "127.0.0.1", "--port", "PORT"];
 
 /// A command, and how often it is sent with the numbers from zero on.
 type Filling = (Request, u64);
@@ -113,9 +116,9 @@ const IN_MEMORY: &[(&str, Filling, u64)] = &[
 
 fn main() -> Result<()> {
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(ROUNDS);
-    let parts = ["strings", "values", "collections", "streams", "channels", "memory"];
+    let parts = ["strings", "values", "collections", "streams", "channels", "memory", "linked"];
     let parts = parts.map(|part| env::args().any(|argument| argument == part));
-    let [strings, values, collections, streams, channels, memory] =
+    let [strings, values, collections, streams, channels, memory, linked] =
         if parts.contains(&true) { parts } else { [true; _] };
     let peers = env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into());
     let builds = [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY").map(PathBuf::from));
@@ -140,6 +143,9 @@ fn main() -> Result<()> {
     }
     if memory {
         programs.compare_memory()?;
+    }
+    if linked {
+        linked::compare(&programs, rounds)?;
     }
     Ok(())
 }
@@ -179,12 +185,12 @@ impl Programs {
     }
 
     /// Lets the servers take turns, and prints their times. Returns the ratio of the first build to the best peer.
-    fn compare_row(
+    fn compare_row<S>(
         &self,
-        servers: &[Server],
+        servers: &[S],
         commands: u64,
         rounds: usize,
-        measure: impl Fn(&Server) -> Result<CpuTime>,
+        measure: impl Fn(&S) -> Result<CpuTime>,
     ) -> Result<f64> {
         let mut runs = vec![Vec::new(); servers.len()];
         for _ in 0..rounds {
@@ -225,9 +231,8 @@ impl Programs {
     }
 
     fn start(&self) -> Result<Vec<Server>> {
-        let peer = ["--save", "", "--bind", "127.0.0.1", "--port", "PORT"];
         let node = ["--until-stdin-closes", "node", "--workers=1", "--admin=off", "--listen=127.0.0.1:PORT"];
-        let peers = self.peers.iter().map(|program| Server::start(program, &peer));
+        let peers = self.peers.iter().map(|program| Server::start(program, &PEER));
         peers.chain(self.builds.iter().map(|program| Server::start(program, &node))).collect()
     }
 }
