@@ -34,6 +34,7 @@ const SEEDS_PRESSED: u64 = 40;
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../../seeds/worlds.txt");
+const ONCE_FAILED_WITH_OVERTAKING: &str = include_str!("../../../seeds/overtaking.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
@@ -103,7 +104,9 @@ fn regions_keep_their_promises_with_fields() {
 
 #[test]
 fn regions_keep_their_promises_with_overtaking() {
-    for options in Seeds::choose("", SEEDS_WITH_OVERTAKING).all().map(WorldOptions::with_overtaking) {
+    for options in
+        Seeds::choose(ONCE_FAILED_WITH_OVERTAKING, SEEDS_WITH_OVERTAKING).all().map(WorldOptions::with_overtaking)
+    {
         World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
     }
 }
