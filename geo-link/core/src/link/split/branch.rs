@@ -9,7 +9,7 @@ use std::{
 };
 
 use clock::{Now, Origin, RegionId};
-use node_store::{FeedItem, Polled, SeenTable};
+use node_store::{Claim, FeedItem, Polled, SeenTable};
 
 use super::Owner;
 use crate::{
@@ -210,6 +210,11 @@ impl Branch {
             self.has_items = true;
             self.is_urgent |= !matches!(item, FeedItem::Watermark { .. });
         }
+    }
+
+    /// Sets the slots that the next greeting claims for the stream's sender.
+    pub(super) fn set_claim(&mut self, claim: Claim) {
+        self.sender.set_claim(claim);
     }
 
     /// Tells the owner when the pushed watermark has left the stream's sender.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
-use node_store::{FeedItem, SeenTable};
+use node_store::{Claim, FeedItem, SeenTable};
 
 use super::{
     Owner, Owners,
@@ -418,6 +418,15 @@ impl Split {
         }
     }
 
+    /// Keeps the sender's latest claim for later greetings. An owner reports only about the claimed slots, and the
+    /// sender takes that for all slots that it has now.
+    fn note_claim(&mut self, origin: Origin, claim: Claim) {
+        if let Some(stream) = self.admitted.as_mut().filter(|stream| stream.hello.origin == origin) {
+            self.branches.iter_mut().for_each(|branch| branch.set_claim(claim.clone()));
+            stream.hello.claim = claim;
+        }
+    }
+
     /// Forwards to each owner its part of a batch.
     fn split(&mut self, now: Now, batch: Batch) -> Result<Applied, Malformed> {
         for item in batch.items() {
@@ -447,7 +456,11 @@ impl Split {
                     }
                 }
                 FeedItem::Owed { .. } | FeedItem::Lack { .. } => {}
-                FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
+                FeedItem::Speaks { origin, epoch, slots } => {
+                    self.note_claim(*origin, Claim { epoch: *epoch, slots: slots.clone() });
+                    self.branches.iter_mut().for_each(|branch| branch.push(&item));
+                }
+                FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
                     self.branches.iter_mut().for_each(|branch| branch.push(&item));
                 }
             }

@@ -100,8 +100,13 @@ fn told(split: &mut Split, now: Now) -> [Time; 2] {
 
 /// Passes in a batch with an item of a slot and a watermark, `sequence` milliseconds after the start.
 fn batch(split: &mut Split, sequence: u64, slot: Slot) {
+    batch_with(split, sequence, &FeedItem::SlotBegin { slot, whole: false });
+}
+
+/// The same for any item.
+fn batch_with(split: &mut Split, sequence: u64, item: &FeedItem<'_>) {
     let (now, mut body) = (after(sequence), BodyWriter::new());
-    body.push(&FeedItem::SlotBegin { slot, whole: false });
+    body.push(item);
     body.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
     let envelope = Envelope {
         version: PROTOCOL_VERSION,
@@ -156,6 +161,19 @@ fn all_owners_are_asked_when_one_says_again_what_it_wants() {
     says(&mut split, after(1_001), 1, 950);
     assert_eq!(split.begin_round(after(1_001)), Some((16_384, false)));
     assert_eq!(told(&mut split, after(1_001)), [900, 950].map(|at| after(at).wall));
+}
+
+#[test]
+fn new_owner_is_greeted_with_the_latest_claim_of_the_sender() {
+    let (mut split, now) = (welcomed(), after(3));
+    let [own, relayed] = PARTS.map(|part| Arc::new(part.iter().collect()));
+    batch_with(&mut split, 1, &FeedItem::Speaks { origin: origin(1), epoch: 7, slots: Arc::clone(&own) });
+    batch_with(&mut split, 2, &FeedItem::Speaks { origin: origin(3), epoch: 0, slots: relayed });
+    split.arrange(now, Arc::new(Owners::new(vec![Owner { address: "successor".into(), slots: Claim::all().slots }])));
+    let (branch, _) = split.poll_dial(now).unwrap();
+    assert!(split.handle_connected(now, branch));
+    let claim = Hello::read(&frames(|out| split.poll_branch_transmit(now, branch, out))[0].1).unwrap().claim;
+    assert_eq!((claim.epoch, claim.slots), (7, own));
 }
 
 #[test]
