@@ -90,10 +90,18 @@ struct Speaker {
     /// A time below all stamps of the origin.
     birth: Time,
     claim: Claim,
+    /// Whether the origin has made a claim in this node's present incarnation. A replica hears none.
+    is_current: bool,
     /// The part of the claim that no younger claim covers; never empty.
     slots: Arc<SlotSet>,
     /// The latest report of what it has seen: the least over its slots.
     seen: Seen,
+}
+
+impl Speaker {
+    fn new(birth: Time, claim: Claim) -> Self {
+        Self { birth, slots: claim.slots.clone(), claim, is_current: true, seen: Seen::new() }
+    }
 }
 
 impl Matrix {
@@ -130,18 +138,18 @@ impl Matrix {
         }
         let Some(region) = self.regions.get_mut(&origin.region()) else { return false };
         match region.get_mut(&origin) {
-            Some(speaker) if claim.epoch < speaker.claim.epoch => return true,
+            Some(speaker) if claim.epoch < speaker.claim.epoch => {
+                self.changes += u64::from(!std::mem::replace(&mut speaker.is_current, true));
+                return true;
+            }
             Some(speaker) => {
                 if !speaker.claim.slots.has_all(&claim.slots) {
                     // The latest report did not cover the additional slots.
                     speaker.seen = Seen::new();
                 }
-                speaker.claim = claim.clone();
+                (speaker.claim, speaker.is_current) = (claim.clone(), true);
             }
-            None => {
-                let speaker = Speaker { birth, claim: claim.clone(), slots: claim.slots.clone(), seen: Seen::new() };
-                region.insert(origin, speaker);
-            }
+            None => _ = region.insert(origin, Speaker::new(birth, claim.clone())),
         }
         settle(region);
         self.changes += 1;
@@ -158,9 +166,10 @@ impl Matrix {
     /// incarnation of this store, or the primary that it follows.
     pub fn follow(&mut self, origin: Origin, birth: Time) {
         self.births.insert(origin, birth);
-        let claim = Claim::all();
-        let speaker = Speaker { birth, slots: claim.slots.clone(), claim, seen: Seen::new() };
-        self.regions.insert(self.own, BTreeMap::from([(origin, speaker)]));
+        if !self.is_live(origin) {
+            self.regions.values_mut().flat_map(BTreeMap::values_mut).for_each(|speaker| speaker.is_current = false);
+        }
+        self.regions.insert(self.own, BTreeMap::from([(origin, Speaker::new(birth, Claim::all()))]));
         self.changes += 1;
     }
 
@@ -340,9 +349,11 @@ impl Matrix {
         self.regions.get(&origin.region())?.get(&origin).map(|speaker| &speaker.slots)
     }
 
-    /// Returns the slots of the latest claim of `origin`, also those that younger claims cover; `None` if it is silent.
+    /// Returns the slots of the latest claim of `origin`, also those that younger claims cover. Returns `None` if it is
+    /// silent, or may have got more slots while this node was a replica.
     pub fn claimed(&self, origin: Origin) -> Option<&SlotSet> {
-        self.regions.get(&origin.region())?.get(&origin).map(|speaker| &*speaker.claim.slots)
+        let speaker = self.regions.get(&origin.region())?.get(&origin)?;
+        speaker.is_current.then_some(&*speaker.claim.slots)
     }
 
     /// Returns the slots among `owned` (`None` means all) in which a statement about `origin` is meaningful: those that
