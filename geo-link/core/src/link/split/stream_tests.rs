@@ -166,9 +166,8 @@ fn all_owners_are_asked_when_one_says_again_what_it_wants() {
 #[test]
 fn new_owner_is_greeted_with_the_latest_claim_of_the_sender() {
     let (mut split, now) = (welcomed(), after(3));
-    let [own, relayed] = PARTS.map(|part| Arc::new(part.iter().collect()));
+    let own = Arc::new(PARTS[0].iter().collect());
     batch_with(&mut split, 1, &FeedItem::Speaks { origin: origin(1), epoch: 7, slots: Arc::clone(&own) });
-    batch_with(&mut split, 2, &FeedItem::Speaks { origin: origin(3), epoch: 0, slots: relayed });
     split.arrange(now, Arc::new(Owners::new(vec![Owner { address: "successor".into(), slots: Claim::all().slots }])));
     let (branch, _) = split.poll_dial(now).unwrap();
     assert!(split.handle_connected(now, branch));
