@@ -35,13 +35,14 @@ fn reload(lab: &Lab, region: &Region, change: impl FnOnce(String) -> String) -> 
 fn cut_makes_one_write_uncertain_refuses_the_next_and_spares_other_keys() {
     with_lone_nodes(5, &[], |lab| {
         let (a, c) = (lab.region("a"), lab.region("c"));
-        ensure!(ask(c, "INCR h:n")? == ":1");
+        ensure!([ask(c, "INCR h:n")?, ask(c, "INCR h:still")?] == [":1", ":1"]);
         lab.until_caught_up()?;
         lab.wan.change("a", "c", &serde_json::json!({ "state": "blackhole" }))?;
         ensure!(ask(c, "INCR h:n")?.starts_with("-UNCERTAIN"));
         ensure!(ask(c, "INCR h:n")?.starts_with("-NOHOME there is no way to a"));
         ensure!(ask(c, "GET exact:n")?.starts_with("-NOHOME"));
-        ensure!([ask(c, "GET h:n")?, ask(c, "INCR plain")?, ask(c, "INCR of-b:n")?] == ["$1 1", ":1", ":1"]);
+        // The uncertain write may arrive through b at any moment, so this reads another key.
+        ensure!([ask(c, "GET h:still")?, ask(c, "INCR plain")?, ask(c, "INCR of-b:n")?] == ["$1 1", ":1", ":1"]);
         ensure!(c.metric("meridian_home_rules{state=\"unreachable\"}")? == 3.0);
         lab.wan.heal()?;
         until_reply(c, "SET h:healed 1", "+OK")?;
