@@ -12,6 +12,9 @@ use sim_wan::free_address;
 
 /// Redis has given up a manual failover by then.
 const FAILOVER_MAX: Duration = Duration::from_secs(6);
+/// A replica of Redis holds one election in four times this, also on request. With the default of 15 s, that is as long
+/// as a test waits.
+const NODE_TIMEOUT_MS: &str = "4000";
 
 pub(super) struct RedisCluster(Vec<LoneNode>);
 
@@ -19,7 +22,8 @@ impl RedisCluster {
     pub(super) fn start() -> Result<Self> {
         let start = |_| {
             let bus = free_address()?.port().to_string();
-            let node = LoneNode::peer_with(&["--cluster-enabled", "yes", "--cluster-port", &bus])?;
+            let flags = ["--cluster-enabled", "yes", "--cluster-port", &bus, "--cluster-node-timeout", NODE_TIMEOUT_MS];
+            let node = LoneNode::peer_with(&flags)?;
             node.connect().map(|_| (node, bus))
         };
         let (nodes, buses): (Vec<_>, Vec<_>) = (0..4).map(start).collect::<Result<_>>()?;
