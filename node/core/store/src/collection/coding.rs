@@ -35,6 +35,11 @@ impl Coded {
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes[..stamp_bytes(self.class)]
     }
+
+    #[inline(always)]
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_first(out, &self.bytes, stamp_bytes(self.class));
+    }
 }
 
 /// Returns the length of a stamp of this class.
@@ -49,20 +54,40 @@ pub(super) fn decode_stamp(bytes: &[u8], base: Stamp) -> Option<Stamp> {
     if let Some(full) = bytes.first_chunk() {
         return Stamp::from_bytes(*full).ok();
     }
-    let zigzag = number_of(bytes).swap_bytes();
+    Some(shifted(base, number_of(bytes).swap_bytes()))
+}
+
+#[inline(always)]
+const fn shifted(base: Stamp, zigzag: u64) -> Stamp {
     let difference = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
-    Some(Stamp { time: Time::from_ntp64(base.time.ntp64().wrapping_add(difference)), ..base })
+    Stamp { time: Time::from_ntp64(base.time.ntp64().wrapping_add(difference)), ..base }
 }
 
 /// Appends a stamp after its class.
 #[inline(always)]
-pub(super) fn put_stamp(out: &mut impl Extend<u8>, stamp: Stamp, base: Stamp) {
-    if stamp == base {
-        return out.extend([0]);
-    }
+pub(super) fn put_stamp(out: &mut Vec<u8>, stamp: Stamp, base: Stamp) {
+    if stamp == base { out.push(0) } else { put_other_stamp(out, stamp, base) }
+}
+
+fn put_other_stamp(out: &mut Vec<u8>, stamp: Stamp, base: Stamp) {
     let coded = Coded::new(stamp, base);
-    out.extend([coded.class]);
-    out.extend(coded.bytes().iter().copied());
+    out.push(coded.class);
+    coded.put(out);
+}
+
+/// Appends a length, and as many bytes.
+#[inline]
+pub(super) fn put_counted(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_number(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+/// Appends the first bytes of an array. Copying all of it is faster than copying a part.
+#[inline(always)]
+fn put_first<const N: usize>(out: &mut Vec<u8>, bytes: &[u8; N], length: usize) {
+    let end = out.len() + length;
+    out.extend_from_slice(bytes);
+    out.truncate(end);
 }
 
 /// Appends a number, seven bits in each byte.
@@ -86,6 +111,11 @@ impl Short {
     #[inline(always)]
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes[..self.length]
+    }
+
+    #[inline(always)]
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_first(out, &self.bytes, self.length);
     }
 }
 
@@ -143,7 +173,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length, and as many bytes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn counted(&mut self) -> Option<&'a [u8]> {
         let length = self.length()?;
         self.bytes(length)
@@ -151,9 +181,14 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(super) fn stamp(&mut self, base: Stamp) -> Option<Stamp> {
-        match self.byte()? {
-            0 => Some(base),
-            class => decode_stamp(self.bytes(stamp_bytes(class))?, base),
+        match (self.byte()?, self.0.first_chunk()) {
+            (0, _) => Some(base),
+            (class @ ..FULL, Some(word)) => {
+                let length = usize::from(class) + 2;
+                self.0 = &self.0[length..];
+                Some(shifted(base, u64::from_le_bytes(*word) & u64::MAX >> (64 - 8 * length)))
+            }
+            (class, _) => decode_stamp(self.bytes(stamp_bytes(class))?, base),
         }
     }
 }

@@ -213,14 +213,15 @@ impl<'e> Edit<'e> {
         let counted = || {
             let mut tally = Tally::of(members.view().member(name));
             tally.end_expired(self.now, self.stamp);
-            tally.add(self.shape, amount, self.stamp, [self.settled, head.dropped])?.write(self.shape)
+            tally.add(self.shape, amount, self.stamp, [self.settled, head.dropped])?;
+            tally.write(self.shape)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
         let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());
         let plain = Member { tally: &kept, ..Member::plain(name, Some(sum), self.stamp) };
         let member = written.as_ref().map_or(plain, |it| it.member(name));
         members.set(member);
-        member.value.unwrap_or(sum).into()
+        Amount::from_slice(member.value.unwrap_or(sum))
     }
 
     /// Changes a part of a string.

@@ -58,6 +58,7 @@ impl Ending {
     }
 
     /// Reads the ending of a member with this stamp, if it has one. Returns `None` if it is malformed.
+    #[inline(always)]
     pub(super) fn read(bytes: &mut Reader<'_>, member: Stamp) -> Option<Option<Self>> {
         if !is_in(bytes.0) {
             return Some(None);
@@ -70,7 +71,7 @@ impl Ending {
     }
 
     /// Appends the ending of a member with this stamp.
-    pub(super) fn write(&self, out: &mut impl Extend<u8>, member: Stamp) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, member: Stamp) {
         out.extend([self.expiry.map_or(PERSISTS, |_| if self.has_lapsed { LAPSED } else { EXPIRES })]);
         self.expiry.into_iter().for_each(|expiry| put_number(out, expiry.unix_ms()));
         [self.life, self.stamp].into_iter().for_each(|stamp| put_stamp(out, stamp, member));

@@ -59,10 +59,40 @@ pub(crate) struct Head {
 }
 
 /// The greatest stamp of each of some origins.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamps(pub(crate) SmallVec<[Stamp; 2]>);
 
+/// The derived form takes several times as long.
+impl Clone for Stamps {
+    #[inline]
+    fn clone(&self) -> Self {
+        self.only(|_| true)
+    }
+}
+
 impl Stamps {
+    /// Returns the stamps that meet a condition.
+    #[inline(always)]
+    pub(super) fn only(&self, condition: impl Fn(Stamp) -> bool) -> Self {
+        let mut kept = Self::default();
+        self.iter().filter(|stamp| condition(*stamp)).for_each(|stamp| kept.0.push(stamp));
+        kept
+    }
+
+    #[inline(always)]
+    fn write(&self, out: &mut Vec<u8>, greatest: Stamp) {
+        put_number(out, self.0.len() as u64);
+        self.iter().for_each(|stamp| put_stamp(out, stamp, greatest));
+    }
+
+    #[inline(always)]
+    fn read(&mut self, bytes: &mut Reader<'_>, greatest: Stamp) -> Option<()> {
+        for _ in 0..bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)? {
+            self.0.push(bytes.stamp(greatest)?);
+        }
+        Some(())
+    }
+
     /// Adds a stamp. Returns whether it is the greatest of its origin, and was not there.
     #[inline]
     pub(crate) fn note(&mut self, stamp: Stamp) -> bool {
@@ -247,112 +277,135 @@ impl Head {
     }
 
     /// Returns the single stamps. Each is written relative to the one before, since many are equal.
-    const fn stamps(&self) -> [Stamp; 8] {
-        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone, self.extended, self.resent]
+    #[inline(always)]
+    const fn stamps(&self) -> [&Stamp; 8] {
+        let Self { top, expiry_stamp, born, named, cleared, gone, extended, resent, .. } = self;
+        [top, expiry_stamp, born, named, cleared, gone, extended, resent]
+    }
+
+    /// Returns the bits of the fields that have a value.
+    #[inline(always)]
+    fn fields(&self) -> u64 {
+        let bit = |field: u64, is_present: bool| if is_present { field } else { 0 };
+        self.stamps().iter().rfold(0, |fields, stamp| fields << 1 | u64::from(**stamp != Stamp::ZERO))
+            | bit(EXPIRY, self.expiry.is_some())
+            | bit(ANEW, self.is_anew)
+            | bit(LACKS, !self.lacks.0.is_empty())
+            | bit(LOST, self.lost > Time::ZERO)
+            | bit(COPIED, self.copied.is_some())
+            | bit(LATE, self.late > 0)
+            | bit(QUEUED, self.is_queued)
+            | bit(DROPPED, self.dropped > Time::ZERO)
+            | bit(KEPT, self.kept.is_some())
+            | bit(BASE, self.base != Stamp::ZERO)
     }
 
     /// Appends the head, relative to the stamp of its entry or its item.
     pub(super) fn write(&self, out: &mut Vec<u8>, greatest: Stamp) {
-        let stamps = self.stamps();
-        let others = [
-            self.expiry.is_some(),
-            self.is_anew,
-            !self.lacks.0.is_empty(),
-            self.lost > Time::ZERO,
-            self.copied.is_some(),
-            self.late > 0,
-            self.is_queued,
-            self.dropped > Time::ZERO,
-            self.kept.is_some(),
-            self.base != Stamp::ZERO,
-        ];
-        let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
-        let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
+        let (fields, stamps, mut base) = (self.fields(), self.stamps(), greatest);
         put_number(out, fields);
-        let mut base = greatest;
-        for stamp in stamps.into_iter().filter(|stamp| *stamp != Stamp::ZERO) {
-            put_stamp(out, stamp, std::mem::replace(&mut base, stamp));
+        for index in ones(fields as u8) {
+            put_stamp(out, *stamps[index], std::mem::replace(&mut base, *stamps[index]));
         }
-        for list in [&self.latest, &self.lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
-            put_number(out, list.0.len() as u64);
-            list.iter().for_each(|stamp| put_stamp(out, stamp, greatest));
+        self.latest.write(out, greatest);
+        if fields >= EXPIRY {
+            self.write_others(out, fields, greatest);
         }
-        let expiry = self.expiry.map_or(0, Expiry::unix_ms).wrapping_sub(self.expiry_stamp.time.unix_ms());
-        let dropped = self.dropped.ntp64() ^ self.lost.ntp64();
-        for (field, number) in
-            [(EXPIRY, expiry), (LOST, self.lost.ntp64()), (LATE, self.late.into()), (DROPPED, dropped)]
-        {
+    }
+
+    fn write_others(&self, out: &mut Vec<u8>, fields: u64, greatest: Stamp) {
+        if fields & LACKS != 0 {
+            self.lacks.write(out, greatest);
+        }
+        let expiry = self.expiry.map_or(0, Expiry::unix_ms);
+        let mut put = |field: u64, number: u64| {
             if fields & field != 0 {
                 put_number(out, number);
             }
-        }
+        };
+        put(EXPIRY, expiry.wrapping_sub(self.expiry_stamp.time.unix_ms()));
+        put(LOST, self.lost.ntp64());
+        put(LATE, self.late.into());
+        put(DROPPED, self.dropped.ntp64() ^ self.lost.ntp64());
         self.copied.iter().for_each(|place| write_place(out, place));
         if let Some((stamp, kept)) = self.kept {
             put_stamp(out, stamp, greatest);
-            put_number(out, kept.unix_ms() ^ self.expiry.map_or(0, Expiry::unix_ms));
+            put_number(out, kept.unix_ms() ^ expiry);
         }
         if fields & BASE != 0 {
             put_stamp(out, self.base, self.named);
         }
     }
 
-    /// Reads what [`write`](Self::write) has appended. Returns `None` if it is malformed.
-    pub(super) fn read(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 8], greatest);
-        for (_, stamp) in stamps.iter_mut().enumerate().filter(|(bit, _)| fields >> bit & 1 == 1) {
-            *stamp = bytes.stamp(base)?;
-            base = *stamp;
+    /// Becomes what [`write`](Self::write) has appended. Returns `None` if that is malformed. A head is large, so it is
+    /// read in its place.
+    pub(super) fn read(&mut self, source: &mut Reader<'_>, greatest: Stamp) -> Option<()> {
+        *self = Self::EMPTY;
+        let (mut bytes, mut base) = (*source, greatest);
+        let Self { top, expiry_stamp, born, named, cleared, gone, extended, resent, .. } = self;
+        let (fields, stamps) = (bytes.number()?, [top, expiry_stamp, born, named, cleared, gone, extended, resent]);
+        for index in ones(fields as u8) {
+            base = bytes.stamp(base)?;
+            *stamps[index] = base;
         }
-        let [top, expiry_stamp, born, named, cleared, gone, extended, resent] = stamps;
-        let (mut latest, mut lacks) = (Stamps::default(), Stamps::default());
-        for list in [&mut latest, &mut lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
-            for _ in 0..bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)? {
-                list.0.push(bytes.stamp(greatest)?);
-            }
+        self.latest.read(&mut bytes, greatest)?;
+        *source = bytes;
+        if fields >= EXPIRY { self.read_others(source, fields, greatest) } else { Some(()) }
+    }
+
+    fn read_others(&mut self, bytes: &mut Reader<'_>, fields: u64, greatest: Stamp) -> Option<()> {
+        let has = |field: u64| fields & field != 0;
+        (self.is_anew, self.is_queued) = (has(ANEW), has(QUEUED));
+        if has(LACKS) {
+            self.lacks.read(bytes, greatest)?;
         }
-        let mut number = |field| if fields & field == 0 { Some(0) } else { bytes.number() };
-        let (expiry, lost, late) = (number(EXPIRY)?, Time::from_ntp64(number(LOST)?), number(LATE)? as u16);
-        let dropped = Time::from_ntp64(if fields & DROPPED == 0 { 0 } else { bytes.number()? ^ lost.ntp64() });
-        let expiry =
-            (fields & EXPIRY != 0).then(|| Expiry::at_unix_ms(expiry.wrapping_add(expiry_stamp.time.unix_ms())));
-        let copied = if fields & COPIED == 0 { None } else { Some(read_place(bytes)?) };
-        let mut read_kept = || {
+        if has(EXPIRY) {
+            self.expiry = Some(Expiry::at_unix_ms(bytes.number()?.wrapping_add(self.expiry_stamp.time.unix_ms())));
+        }
+        if has(LOST) {
+            self.lost = Time::from_ntp64(bytes.number()?);
+        }
+        if has(LATE) {
+            self.late = bytes.number()? as u16;
+        }
+        if has(DROPPED) {
+            self.dropped = Time::from_ntp64(bytes.number()? ^ self.lost.ntp64());
+        }
+        if has(COPIED) {
+            self.copied = Some(read_place(bytes)?);
+        }
+        if has(KEPT) {
             let stamp = bytes.stamp(greatest)?;
-            Some((stamp, Expiry::at_unix_ms(bytes.number()? ^ expiry.map_or(0, Expiry::unix_ms))))
-        };
-        let kept = if fields & KEPT == 0 { None } else { Some(read_kept()?) };
-        let base = if fields & BASE == 0 { Stamp::ZERO } else { bytes.stamp(named)? };
-        let (is_anew, is_queued) = (fields & ANEW != 0, fields & QUEUED != 0);
-        Some(Self {
-            top,
-            cleared,
-            gone,
-            born,
-            named,
-            expiry_stamp,
-            extended,
-            resent,
-            base,
-            expiry,
-            kept,
-            is_anew,
-            latest,
-            lacks,
-            lost,
-            dropped,
-            copied,
-            late,
-            is_queued,
-        })
+            self.kept = Some((stamp, Expiry::at_unix_ms(bytes.number()? ^ self.expiry.map_or(0, Expiry::unix_ms))));
+        }
+        if has(BASE) {
+            self.base = bytes.stamp(self.named)?;
+        }
+        Some(())
     }
 
     /// As [`read`](Self::read), for a head that a peer has sent.
-    pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let is_shared = { *bytes }.number().is_some_and(|fields| fields & LOCAL == 0 && fields < 2 * BASE);
-        let head = Self::read(bytes, greatest).filter(|head| is_shared && head.dropped <= greatest.time)?;
-        let others = head.kept.map(|(stamp, _)| stamp).into_iter().chain([head.base, head.greatest()]);
-        head.stamps().into_iter().chain(others).all(|stamp| stamp <= greatest).then_some(head)
+    #[inline]
+    pub(super) fn read_sent(&mut self, bytes: &mut Reader<'_>, greatest: Stamp) -> Option<()> {
+        { *bytes }.number().filter(|fields| fields & LOCAL == 0 && *fields < 2 * BASE)?;
+        self.read(bytes, greatest)?;
+        let fits = |stamp: &Stamp| stamp.time < greatest.time || *stamp <= greatest;
+        let is_valid = self.stamps().iter().all(|stamp| fits(stamp))
+            && self.latest.0.iter().all(fits)
+            && self.lacks.0.iter().all(fits)
+            && self.kept.is_none_or(|(stamp, _)| fits(&stamp));
+        (is_valid && fits(&self.base) && self.dropped <= greatest.time).then_some(())
     }
+}
+
+/// Returns the indices of the bits that are set.
+#[inline(always)]
+fn ones(mut bits: u8) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let index = bits.trailing_zeros() as usize;
+        bits &= bits.checked_sub(1)?;
+        Some(index)
+    })
 }
 
 pub(super) fn write_place(out: &mut Vec<u8>, place: &Place) {

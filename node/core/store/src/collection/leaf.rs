@@ -94,8 +94,7 @@ impl<'a> Member<'a> {
     /// Returns the least stamp that the member keeps.
     #[inline]
     pub(super) fn oldest(self) -> Stamp {
-        let tally = (!self.tally.is_empty()).then(|| Tally::of(Some(self)));
-        tally.and_then(|tally| tally.writes().chain(tally.cells()).min()).unwrap_or(self.stamp)
+        if self.tally.is_empty() { self.stamp } else { Tally::of(Some(self)).oldest(self.stamp) }
     }
 }
 
@@ -171,9 +170,9 @@ impl<'a> Leaf<'a> {
             let member = self.base().and_then(|base| packed.unpack(base));
             let fits = (packed.push.is_none() || shape == Shape::List)
                 && (!ending::is_in(packed.tally) || shape == Shape::Hash);
-            fits && member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
+            fits && member.is_some_and(|it| it.stamp <= greatest && (it.tally.is_empty() || Tally::is_valid(it)))
         };
-        self.packed().take_while(is_valid).last().map_or(0, |last| last.span.end) == self.0.len()
+        self.packed().take_while(is_valid).fold(0, |_, packed| packed.span.end) == self.0.len()
     }
 
     /// Finds a member by its name and the number of its spot. The hashed order needs no number.
@@ -302,8 +301,17 @@ pub(super) fn append(leaf: &mut Vec<u8>, member: &Member<'_>) {
     if leaf.is_empty() {
         leaf.extend_from_slice(&member.stamp.to_bytes());
     }
-    let encoded = Encoded::new(member, Leaf(leaf));
-    encoded.pieces().into_iter().for_each(|piece| leaf.extend_from_slice(piece));
+    let Encoded { front, name, stamp, .. } = Encoded::new(member, Leaf(leaf));
+    let put = |leaf: &mut Vec<u8>, bytes: &[u8]| {
+        if !bytes.is_empty() {
+            leaf.extend_from_slice(bytes);
+        }
+    };
+    front.put(leaf);
+    put(leaf, name);
+    put(leaf, member.value.unwrap_or_default());
+    put(leaf, member.tally);
+    stamp.put(leaf);
 }
 
 /// Puts a member in the place of these bytes of a leaf. The capacity grows in small steps.

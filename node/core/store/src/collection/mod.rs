@@ -20,6 +20,7 @@
 //! name      names, and the positions of pushes
 //! leaf      members, packed into bytes
 //! ending    the expiry of a field
+//! cells     increments, by spans of time
 //! share     the increments of a primary
 //! tally     the increments of a member
 //! page      a leaf with marks for searches
@@ -39,6 +40,7 @@
 //! ```
 
 mod adopt;
+mod cells;
 mod coding;
 mod drain;
 mod edit;
@@ -128,8 +130,8 @@ impl Collection {
 
     /// Becomes a copy of a small collection.
     pub(crate) fn load(&mut self, stored: Stored<'_>) {
-        self.head = stored.head().into_owned();
-        self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.split().1);
+        stored.read_head(&mut self.head);
+        self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.leaf());
         self.members.has_endings = stored.value[0] & EXPIRING != 0;
     }
 
@@ -341,7 +343,7 @@ impl<'a> Stored<'a> {
     pub(crate) fn view(&self) -> View<'a> {
         match self.large {
             Some(large) => large.members.view(),
-            None => View::of_leaf(self.shape(), self.value[1].into(), self.split().1),
+            None => View::of_leaf(self.shape(), self.value[1].into(), self.leaf()),
         }
     }
 
@@ -352,9 +354,20 @@ impl<'a> Stored<'a> {
         self.view().at_time(if has_expired { now } else { Time::ZERO })
     }
 
+    #[inline]
     pub(crate) fn head(&self) -> Cow<'a, Head> {
-        let read = || Head::read(&mut Reader(self.split().0), self.greatest).expect("only valid heads are stored");
-        self.large.map_or_else(|| Cow::Owned(read()), |large| Cow::Borrowed(&large.head))
+        if let Some(large) = self.large {
+            return Cow::Borrowed(&large.head);
+        }
+        let mut head = Head::EMPTY;
+        self.read_head(&mut head);
+        Cow::Owned(head)
+    }
+
+    /// Reads the head of a small collection.
+    #[inline]
+    fn read_head(&self, head: &mut Head) {
+        head.read(&mut Reader(&self.value[HEAD_AT..]), self.greatest).expect("only valid heads are stored");
     }
 
     /// Returns the number of removed members.
@@ -366,13 +379,13 @@ impl<'a> Stored<'a> {
     /// Returns what the removed members count for in the budget of tombstones, in bytes.
     #[inline]
     pub(crate) fn removed_bytes(&self) -> usize {
-        let in_leaf = || members::removed_bytes_in(self.split().1, self.removed(), self.value[2].into());
+        let in_leaf = || members::removed_bytes_in(self.leaf(), self.removed(), self.value[2].into());
         self.large.map_or_else(in_leaf, |large| large.members.removed_bytes())
     }
 
     /// Returns whether there may be a member that was changed up to a time.
     pub(crate) fn has_any_until(&self, time: Time) -> bool {
-        let in_leaf = || self.split().1.members().any(|member| member.oldest().time <= time);
+        let in_leaf = || self.leaf().members().any(|member| member.oldest().time <= time);
         self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
     }
 
@@ -386,12 +399,11 @@ impl<'a> Stored<'a> {
         self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
     }
 
-    /// Returns the head and the leaf of a small collection.
+    /// Returns the leaf of a small collection.
     #[inline]
-    fn split(&self) -> (&'a [u8], Leaf<'a>) {
+    fn leaf(&self) -> Leaf<'a> {
         let length = u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]);
         let end = self.value.len() - if self.value[0] & EXPIRING == 0 { 0 } else { Expiries::SIZE };
-        let (head, leaf) = self.value[HEAD_AT..end].split_at(length.into());
-        (head, Leaf(leaf))
+        Leaf(&self.value[HEAD_AT + usize::from(length)..end])
     }
 }

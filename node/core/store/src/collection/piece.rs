@@ -16,7 +16,7 @@ use clock::{Stamp, Time};
 use super::{
     Stored,
     coding::{Reader, put_number},
-    head::{Head, Stamps, just_under, last_at, read_place, write_place},
+    head::{Head, just_under, last_at, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
     merge::Witness,
     order::{Place, Shape},
@@ -70,7 +70,7 @@ pub(super) enum Extent {
 impl<'a> Piece<'a> {
     /// Returns whether the bytes are well-formed.
     pub fn is_valid(&self) -> bool {
-        self.content().is_some_and(|content| content.leaf.is_valid(content.shape, self.stamp))
+        self.content().as_ref().is_some_and(|content| content.leaf.is_valid(content.shape, self.stamp))
     }
 
     /// Returns whether the sender has no whole copy, although one is due.
@@ -108,9 +108,11 @@ impl<'a> Piece<'a> {
         };
         let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
         let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
-        let (ends_only_seen, head) = (number & ENDS_ONLY_SEEN != 0, Head::read_sent(bytes, self.stamp)?);
-        (shape.is_patched() || head.base == Stamp::ZERO).then_some(())?;
-        Some(Content { shape, extent, ends_only_seen, arrived, regions, head, leaf: Leaf(bytes.0) })
+        let (ends_only_seen, leaf) = (number & ENDS_ONLY_SEEN != 0, Leaf::default());
+        let mut content = Content { shape, extent, ends_only_seen, arrived, regions, head: Head::EMPTY, leaf };
+        content.head.read_sent(bytes, self.stamp)?;
+        content.leaf = Leaf(bytes.0);
+        if shape.is_patched() || content.head.base == Stamp::ZERO { Some(content) } else { None }
     }
 }
 
@@ -330,16 +332,16 @@ struct Taken {
 impl Cut<'_> {
     /// Writes the next piece into `out`. If there is more, returns where it begins, and whether all of it is wanted
     /// from here on.
-    pub(crate) fn write(&self, stored: Stored<'_>, out: &mut Vec<u8>) -> Option<(Place, bool)> {
-        let (head, view, is_first) = (stored.head(), stored.view(), *self.from == Place::default());
+    pub(crate) fn write(&self, stored: Stored<'_>, head: &Head, out: &mut Vec<u8>) -> Option<(Place, bool)> {
+        let (view, is_first) = (stored.view(), *self.from == Place::default());
         let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
         // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
         let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
-        let (mut taken, mut is_all) = (self.take(stored, &head, wanted), *wanted == Wanted::Whole);
+        let (mut taken, mut is_all) = (self.take(stored, head, wanted), *wanted == Wanted::Whole);
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
         let is_remainder = self.is_whole && head.dropped > Time::ZERO;
         if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some() || is_remainder) {
-            (taken, is_all) = (self.take(stored, &head, &Wanted::Whole), true);
+            (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();
         let is_copy = is_all && self.is_whole;
@@ -354,13 +356,11 @@ impl Cut<'_> {
         };
         out.push(extent | (ENDS_ONLY_SEEN * u8::from(self.ends_only_seen)));
         if is_copy {
-            [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
+            write_place(out, self.from);
+            taken.next.iter().for_each(|place| write_place(out, place));
             put_number(out, (self.arrived)().ntp64());
             put_number(out, self.regions);
         }
-        let only = |stamps: &Stamps, is_sent: &dyn Fn(Stamp) -> bool| {
-            Stamps(stamps.iter().filter(|it| is_sent(*it)).collect())
-        };
         let is_recent = matches!(self.wanted, Wanted::Recent { .. });
         let untold = head.lacks.iter().filter(|it| !(self.speaks_for)(*it) && (self.is_lost)(*it)).map(|it| it.time);
         let gone = match is_all {
@@ -385,8 +385,8 @@ impl Cut<'_> {
             expiry: head.expiry,
             kept: head.kept,
             is_anew: head.is_anew,
-            latest: only(&head.latest, &|it| (self.speaks_for)(it) || is_passed_on(it)),
-            lacks: only(&head.lacks, self.speaks_for),
+            latest: head.latest.only(|it| (self.speaks_for)(it) || is_passed_on(it)),
+            lacks: head.lacks.only(self.speaks_for),
             ..Head::EMPTY
         };
         if is_remainder || !self.is_whole {

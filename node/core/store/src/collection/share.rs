@@ -1,4 +1,4 @@
-//! A share: what one primary has added to a [tally](super::tally), in cells.
+//! A share: what one primary has added to a [tally](super::tally), in [cells](super::cells).
 //!
 //! A client that removes a sum which it has read *takes* the state of each share that its node holds. A later state of
 //! the share still counts with what was added since. Taking the same state twice takes nothing more.
@@ -7,7 +7,6 @@
 //! share = last stamp, first stamp, form, cells, what is taken if the form asks for it
 //! form  = the number of cells, plus 16 if an earlier state is taken, or 32 if this one is
 //! taken = its last stamp, the number of its cells, its cells
-//! cell  = first stamp, amount
 //! ```
 
 use std::borrow::Cow;
@@ -15,6 +14,7 @@ use std::borrow::Cow;
 use clock::{Stamp, Time};
 
 use super::{
+    cells::{Cell, Cells},
     coding::{Reader, put_number, put_stamp},
     head::just_before,
     order::Shape,
@@ -26,82 +26,79 @@ use crate::{
 
 /// A share stays while its last stamp has not ended, even without cells: it has to replace its earlier states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct Share<'a> {
     /// Its name.
     pub(super) first: Stamp,
     pub(super) last: Stamp,
-    pub(super) cells: Vec<Cell>,
-    taken: Option<Box<Taken>>,
-}
-
-/// The increments of a span of time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Cell {
-    pub(super) first: Stamp,
-    pub(super) amount: Amount,
+    pub(super) cells: Cells<'a>,
+    taken: Option<Box<Taken<'a>>>,
 }
 
 /// The latest state of a share that was read and removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Taken {
+struct Taken<'a> {
     last: Stamp,
-    cells: Vec<Cell>,
+    cells: Cells<'a>,
 }
 
 const EARLIER_TAKEN: usize = 16;
 const ALL_TAKEN: usize = 32;
 const _: () = assert!(CELLS_PER_SHARE < EARLIER_TAKEN);
 
-impl Share {
-    pub(super) const fn new(first: Stamp, last: Stamp, cells: Vec<Cell>) -> Self {
-        Self { first, last, cells, taken: None }
+impl<'a> Share<'a> {
+    /// Returns a share without cells.
+    pub(super) const fn new(first: Stamp, last: Stamp) -> Self {
+        Self { first, last, cells: Cells::new(first), taken: None }
     }
 
     /// Reads a share of a member with this stamp; `None` if it is malformed.
-    pub(super) fn read(bytes: &mut Reader<'_>, member: Stamp) -> Option<Self> {
+    #[inline(always)]
+    pub(super) fn read(bytes: &mut Reader<'a>, member: Stamp) -> Option<Self> {
         let last = bytes.stamp(member)?;
         let (first, form) = (bytes.stamp(last)?, bytes.length()?);
-        let cells = read_cells(bytes, form % EARLIER_TAKEN, first, last)?;
+        let cells = Cells::read(bytes, form % EARLIER_TAKEN, first, last)?;
         let taken = match form - cells.len() {
             0 => None,
             EARLIER_TAKEN => {
                 let (last, count) = (bytes.stamp(last).filter(|taken| *taken < last)?, bytes.length()?);
-                Some(Taken { last, cells: read_cells(bytes, count, first, last)? })
+                Some(Box::new(Taken { last, cells: Cells::read(bytes, count, first, last)? }))
             }
-            ALL_TAKEN => Some(Taken { last, cells: cells.clone() }),
+            ALL_TAKEN => Some(Box::new(Taken { last, cells: cells.clone() })),
             _ => return None,
         };
-        Some(Self { first, last, cells, taken: taken.map(Box::new) })
+        Some(Self { first, last, cells, taken })
     }
 
     /// Appends the share of a member with this stamp.
-    pub(super) fn write(&self, out: &mut impl Extend<u8>, member: Stamp) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, member: Stamp) {
         let earlier = self.taken.as_ref().filter(|taken| taken.last < self.last);
         let form = self.taken.as_ref().map_or(0, |_| earlier.map_or(ALL_TAKEN, |_| EARLIER_TAKEN));
         put_stamp(out, self.last, member);
         put_stamp(out, self.first, self.last);
         put_number(out, (form + self.cells.len()) as u64);
-        write_cells(out, &self.cells, self.first);
+        out.extend_from_slice(self.cells.bytes());
         if let Some(taken) = earlier {
             put_stamp(out, taken.last, self.last);
             put_number(out, taken.cells.len() as u64);
-            write_cells(out, &taken.cells, self.first);
+            out.extend_from_slice(taken.cells.bytes());
         }
     }
 
     /// Returns the cells that count. Of one that is partly taken, the rest counts as late as it can be.
-    pub(super) fn terms(&self, shape: Shape) -> impl Iterator<Item = Cow<'_, Cell>> {
-        let rest = self.taken.as_ref().zip(self.rest()).map(|(taken, (cell, first))| {
+    pub(super) fn terms(&self, shape: Shape) -> Cow<'_, Cells<'a>> {
+        let Some(taken) = &self.taken else { return Cow::Borrowed(&self.cells) };
+        let rest = self.rest().map(|(cell, first)| {
             let parts = taken.cells.iter().filter(|part| part.first >= cell.first);
-            let less = |amount: Amount, part: &Cell| sum::subtract(shape, &amount, &part.amount).unwrap_or(amount);
-            Cow::Owned(Cell { first, amount: parts.fold(cell.amount.clone(), less) })
+            let less = |amount: Amount, part: Cell<'_>| sum::subtract(shape, &amount, part.amount).unwrap_or(amount);
+            (first, parts.fold(Amount::from_slice(cell.amount), less))
         });
-        rest.into_iter().chain(self.untouched().iter().map(Cow::Borrowed))
+        let rest = rest.iter().map(|(first, amount)| Cell { first: *first, amount });
+        Cow::Owned(Cells::of(self.first, rest.chain(self.untouched())))
     }
 
     /// Returns the stamps of the [terms](Self::terms).
     pub(super) fn starts(&self) -> impl Iterator<Item = Stamp> {
-        self.rest().map(|(_, first)| first).into_iter().chain(self.untouched().iter().map(|cell| cell.first))
+        self.rest().map(|(_, first)| first).into_iter().chain(self.untouched().map(|cell| cell.first))
     }
 
     /// Returns whether any state is taken.
@@ -121,8 +118,8 @@ impl Share {
 
     /// Ends the cells that began up to a stamp.
     pub(super) fn clear(&mut self, stamp: Stamp) {
-        self.cells.retain(|cell| cell.first > stamp);
-        self.taken.iter_mut().for_each(|taken| taken.cells.retain(|cell| cell.first > stamp));
+        self.cells.clear(stamp);
+        self.taken.iter_mut().for_each(|taken| taken.cells.clear(stamp));
         self.settle();
     }
 
@@ -134,44 +131,62 @@ impl Share {
 
     /// Removes all cells, in a write of the share's own primary.
     pub(super) fn empty(&mut self, stamp: Stamp) {
-        *self = Self::new(self.first, stamp, Vec::new());
+        *self = Self::new(self.first, stamp);
     }
 
     /// Counts an increment of the share's own primary. Every region has seen all writes up to `settled`. Returns `None`
     /// if two cells have no sum.
     pub(super) fn add(&mut self, shape: Shape, amount: &[u8], stamp: Stamp, settled: Time) -> Option<()> {
-        self.cells.drain(..self.touched() - usize::from(self.rest().is_some()));
-        self.settle();
+        if self.is_touched() {
+            let ended = self.touched() - usize::from(self.rest().is_some());
+            self.cells = Cells::of(self.first, self.cells.iter().skip(ended));
+            self.settle();
+        }
         self.last = stamp;
-        self.cells.push(Cell { first: stamp, amount: amount.into() });
-        while let Some(index) = self.cell_to_unite(settled) {
-            let later = self.cells.remove(index);
-            self.cells[index - 1].amount = sum::add(shape, &self.cells[index - 1].amount, &later.amount)?;
+        // A cell that is partly taken gets no more, so the next removal ends it.
+        let (open, cells) = (self.touched(), &mut self.cells);
+        if cells.len() > open + 1 && cells.starts().nth(open + 1).is_some_and(|first| first.time <= settled) {
+            cells.unite(shape, |index, first| index > open && first.time <= settled)?;
+        }
+        if cells.len() > open && (stamp.time <= settled || stamp.time < cells.newest().time.after(CELL_SPAN)) {
+            return cells.add(shape, amount);
+        }
+        cells.push(Cell { first: stamp, amount });
+        if cells.len() > CELLS_PER_SHARE {
+            let closest = self.closest_cell();
+            self.cells.unite(shape, |index, _| Some(index) == closest)?;
         }
         Some(())
     }
 
+    /// Lowers all stamps to this one.
+    pub(super) fn lower(&mut self, stamp: Stamp) {
+        let lowered = self.cells.iter().map(|cell| Cell { first: cell.first.min(stamp), ..cell });
+        (self.last, self.cells) = (stamp, Cells::of(self.first, lowered));
+    }
+
     /// Leaves out what is taken, for a node that does not know of taking.
     pub(super) fn drop_taken(&mut self, shape: Shape) {
-        *self = Self::new(self.first, self.last, self.terms(shape).map(Cow::into_owned).collect());
+        self.cells = self.terms(shape).into_owned();
+        self.taken = None;
     }
 
     /// Returns the number of cells that had begun in the state that is taken.
     fn touched(&self) -> usize {
-        self.taken.as_ref().map_or(0, |taken| self.cells.partition_point(|cell| cell.first <= taken.last))
+        self.taken.as_ref().map_or(0, |taken| self.cells.starts().take_while(|first| *first <= taken.last).count())
     }
 
-    fn untouched(&self) -> &[Cell] {
-        &self.cells[self.touched()..]
+    fn untouched(&self) -> impl Iterator<Item = Cell<'_>> {
+        self.cells.iter().skip(self.touched())
     }
 
     /// Returns the cell that may have grown since it was taken, and a stamp that none of its increments exceeds.
-    fn rest(&self) -> Option<(&Cell, Stamp)> {
+    fn rest(&self) -> Option<(Cell<'_>, Stamp)> {
         self.taken.as_ref().filter(|taken| taken.last < self.last)?;
         // The stamp keeps a real origin, since a merge asks whether it was seen.
-        let before = |next: &Cell| Stamp { time: just_before(next.first.time), ..next.first };
-        let end = self.untouched().first().map_or(self.last, before);
-        Some((&self.cells[self.touched().checked_sub(1)?], end))
+        let before = |next: Cell<'_>| Stamp { time: just_before(next.first.time), ..next.first };
+        let mut cells = self.cells.iter().skip(self.touched().checked_sub(1)?);
+        Some((cells.next()?, cells.next().map_or(self.last, before)))
     }
 
     /// Forgets a taken state of which no cell is left.
@@ -181,33 +196,13 @@ impl Share {
         }
     }
 
-    /// Returns the index of a cell that has to become a part of the one before it. A cell that is partly taken gets no
-    /// more, so the next removal ends it.
-    fn cell_to_unite(&self, settled: Time) -> Option<usize> {
-        let (indices, first) = (self.touched() + 1..self.cells.len(), |index: usize| self.cells[index].first.time);
-        let is_free = |index: &usize| first(*index) <= settled || first(*index) < first(index - 1).after(CELL_SPAN);
+    /// Returns the index of the cell that is closest to an untouched one before it, for its age.
+    fn closest_cell(&self) -> Option<usize> {
+        let starts: Vec<_> = self.cells.starts().map(|first| first.time.ntp64()).collect();
         let closeness = |index: &usize| {
-            let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(first(*index).ntp64());
-            age as f64 / first(*index).ntp64().saturating_sub(first(index - 1).ntp64()) as f64
+            let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(starts[*index]);
+            age as f64 / starts[*index].saturating_sub(starts[index - 1]) as f64
         };
-        let closest = || indices.clone().max_by(|one, other| closeness(one).total_cmp(&closeness(other)));
-        indices.clone().find(is_free).or_else(|| (self.cells.len() > CELLS_PER_SHARE).then(closest)?)
-    }
-}
-
-fn read_cells(bytes: &mut Reader<'_>, count: usize, first: Stamp, last: Stamp) -> Option<Vec<Cell>> {
-    let mut cells = Vec::<Cell>::with_capacity(CELLS_PER_SHARE + 1);
-    for _ in 0..(count <= CELLS_PER_SHARE).then_some(count)? {
-        let first = bytes.stamp(cells.last().map_or(first, |cell| cell.first)).filter(|it| *it <= last)?;
-        cells.push(Cell { first, amount: bytes.counted()?.into() });
-    }
-    Some(cells)
-}
-
-fn write_cells(out: &mut impl Extend<u8>, cells: &[Cell], mut before: Stamp) {
-    for cell in cells {
-        put_stamp(out, cell.first, std::mem::replace(&mut before, cell.first));
-        put_number(out, cell.amount.len() as u64);
-        out.extend(cell.amount.iter().copied());
+        (self.touched() + 1..starts.len()).max_by(|one, other| closeness(one).total_cmp(&closeness(other)))
     }
 }

@@ -17,28 +17,32 @@
 //! ```
 
 use clock::{Stamp, Time};
-use smallvec::SmallVec;
 
 use super::{
-    coding::{Reader, put_number, put_stamp},
+    cells::Cell,
+    coding::{Reader, put_counted, put_stamp},
     ending::{self, Ending},
     head::just_under,
     leaf::Member,
     order::Shape,
-    share::{Cell, Share},
+    share::Share,
 };
 use crate::{
     limits::{LAPSED_VALUE_BYTES_MAX, SHARES_MAX, SHARES_PER_REGION},
     records::Expiry,
-    types::{sum, sum::Amount},
+    types::sum::{self, Amount, Total},
 };
+
+/// Most tallies have no more shares, and take no more bytes.
+const USUAL_SHARES: usize = 4;
+const USUAL_BYTES: usize = 256;
 
 /// See the module documentation. A member without increments is a tally without shares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally<'a> {
     base: Option<Base<'a>>,
     /// In the order of their first stamps, so that floats round alike everywhere.
-    shares: Vec<Share>,
+    shares: Vec<Share<'a>>,
     ending: Option<Ending>,
 }
 
@@ -66,7 +70,7 @@ impl<'a> Base<'a> {
 pub(super) struct Written {
     value: Option<Amount>,
     stamp: Stamp,
-    tally: SmallVec<[u8; 256]>,
+    tally: Vec<u8>,
 }
 
 impl Written {
@@ -81,8 +85,15 @@ impl<'a> Tally<'a> {
         member.map_or_else(Self::default, |member| Self::read(member).expect("only valid tallies are kept"))
     }
 
-    /// Returns the tally of a member; `None` if it is malformed.
-    pub(super) fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
+    /// Returns whether the tally of a member from another node is well-formed.
+    pub(super) fn is_valid(member: Member<'a>) -> bool {
+        Self::read(member).as_ref().is_some_and(|tally| {
+            let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
+            is_sorted && tally.latest() == Some(member.stamp) && tally.reset() <= Some(member.stamp)
+        })
+    }
+
+    fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
         let bytes = &mut Reader(tally);
         let ending = Ending::read(bytes, stamp)?;
         let Some(form) = bytes.byte() else {
@@ -97,18 +108,16 @@ impl<'a> Tally<'a> {
             4 | 5 => Some(Base { stamp: bytes.stamp(stamp)?, value: (form == 5).then_some(b""), is_stand_in: true }),
             _ => return None,
         };
-        let mut shares = Vec::new();
+        let mut shares = Vec::with_capacity(USUAL_SHARES);
         while !bytes.0.is_empty() {
             shares.push(Share::read(bytes, stamp)?);
         }
-        let tally = Self { base, shares, ending };
-        let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
-        (is_sorted && tally.writes().max() == Some(stamp) && tally.reset() <= Some(stamp)).then_some(tally)
+        Some(Self { base, shares, ending })
     }
 
     /// Returns the member with this tally; `None` if nothing is left of it.
     pub(super) fn write(&self, shape: Shape) -> Option<Written> {
-        let (stamp, value, mut tally) = (self.writes().max()?, self.sum(shape), SmallVec::new());
+        let (stamp, value, mut tally) = (self.latest()?, self.sum(shape), Vec::with_capacity(USUAL_BYTES));
         let ending = self.ending.map(|ending| Ending { has_lapsed: self.lapse().is_some(), ..ending });
         let is_one_write = |it: &Ending| self.reset() == Some(stamp) && self.shares.is_empty() && !it.has_lapsed;
         if let Some(ending) = ending.filter(is_one_write).filter(|_| value.is_some()) {
@@ -123,10 +132,7 @@ impl<'a> Tally<'a> {
                 None => 1,
             }));
             self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
-            if let Some(value) = own_value {
-                put_number(&mut tally, value.len() as u64);
-                tally.extend_from_slice(value);
-            }
+            own_value.into_iter().for_each(|value| put_counted(&mut tally, value));
         }
         self.shares.iter().for_each(|share| share.write(&mut tally, stamp));
         Some(Written { value, stamp, tally })
@@ -134,16 +140,22 @@ impl<'a> Tally<'a> {
 
     /// Adds up the base and the cells. One server would have refused an amount that cannot be added.
     fn sum(&self, shape: Shape) -> Option<Amount> {
-        let lapse = self.lapse();
-        let cells = self.shares.iter().flat_map(|share| share.terms(shape)).filter(|cell| Some(cell.first) > lapse);
-        let base = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value).map(Amount::from_slice);
-        cells.fold(base, |sum, cell| {
-            Some(sum.map_or_else(|| cell.amount.clone(), |sum| sum::add(shape, &sum, &cell.amount).unwrap_or(sum)))
-        })
+        let (lapse, mut total) = (self.lapse(), Total::Nothing);
+        if let Some(value) = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value) {
+            total.add(shape, value);
+        }
+        for share in &self.shares {
+            for cell in share.terms(shape).iter() {
+                if Some(cell.first) > lapse {
+                    total.add(shape, cell.amount);
+                }
+            }
+        }
+        total.amount()
     }
 
     pub(super) fn has_increments(&self) -> bool {
-        self.shares.iter().any(|share| !share.cells.is_empty())
+        self.shares.iter().any(|share| share.cells.len() > 0)
     }
 
     /// Returns whether merging has brought more shares together than a tally may have.
@@ -151,9 +163,38 @@ impl<'a> Tally<'a> {
         self.shares.len() > SHARES_MAX
     }
 
-    /// Returns the stamps at which the cells began, also the taken ones.
-    pub(super) fn cells(&self) -> impl Iterator<Item = Stamp> {
-        self.shares.iter().flat_map(|share| &share.cells).map(|cell| cell.first)
+    /// Returns the least stamp that the tally of a member with this stamp keeps, also in taken cells.
+    pub(super) fn oldest(&self, member: Stamp) -> Stamp {
+        let cells = self.shares.iter().filter_map(|share| share.cells.starts().next());
+        cells.fold(self.writes().fold(member, Stamp::min), Stamp::min)
+    }
+
+    /// Returns the greatest of the [writes](Self::writes).
+    #[inline]
+    fn latest(&self) -> Option<Stamp> {
+        let base = self.base.filter(|base| !base.is_bound()).map(|base| base.stamp);
+        self.shares.iter().fold(base.max(self.expiry_stamp()), |latest, share| latest.max(Some(share.last)))
+    }
+
+    /// Returns whether some shares have grown since an earlier state, and nothing else has happened. Joining the two
+    /// then gives this one.
+    #[inline]
+    pub(super) fn has_only_grown(&self, earlier: &Self) -> bool {
+        let follows = |(share, former): (&Share<'_>, &Share<'_>)| {
+            let is_plain = share.first == former.first && !share.is_touched() && !former.is_touched();
+            is_plain && (share.last > former.last || share == former)
+        };
+        (self.base == earlier.base && self.ending.is_none() && earlier.ending.is_none())
+            && self.shares.len() == earlier.shares.len()
+            && self.shares.iter().zip(&earlier.shares).all(follows)
+            && self.growth(earlier).next().is_some()
+    }
+
+    /// Returns the latest increment of each share that [has grown](Self::has_only_grown).
+    #[inline]
+    pub(super) fn growth(&self, earlier: &Self) -> impl Iterator<Item = Stamp> {
+        let pairs = self.shares.iter().zip(&earlier.shares);
+        pairs.filter(|(share, former)| share.last > former.last).map(|(share, _)| share.last)
     }
 
     /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
@@ -216,7 +257,8 @@ impl<'a> Tally<'a> {
 
     /// Returns the last stamp of a share in which a reset at this stamp may land inside a cell.
     pub(super) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
-        let straddles = |share: &&Share| reset < share.last && share.cells.first().is_some_and(|it| it.first <= reset);
+        let straddles =
+            |share: &&Share<'_>| reset < share.last && share.cells.starts().next().is_some_and(|it| it <= reset);
         self.shares.iter().find(straddles).map(|share| share.last)
     }
 
@@ -229,12 +271,12 @@ impl<'a> Tally<'a> {
     /// later state of the shares that began up to `dropped`. Returns `None` if the tally cannot take the increment; the
     /// sum then has to be a plain write.
     pub(super) fn add(
-        mut self,
+        &mut self,
         shape: Shape,
         amount: &[u8],
         stamp: Stamp,
         [settled, dropped]: [Time; 2],
-    ) -> Option<Self> {
+    ) -> Option<()> {
         if self.reset() == Some(stamp) {
             return None;
         }
@@ -247,7 +289,7 @@ impl<'a> Tally<'a> {
             // Stamps are ahead of the clock. The expiry has to end this increment all the same.
             ending.stamp = stamp;
         }
-        Some(self)
+        Some(())
     }
 
     /// Removes what is here, and nothing else: a client's write. Returns `None` if that has to be a plain removal.
@@ -264,7 +306,7 @@ impl<'a> Tally<'a> {
 
     /// Leaves out the shares that count for nothing, and that the holder of another tally `has_forgotten`.
     pub(super) fn drop_idle_shares(&mut self, other: &Self, has_forgotten: impl Fn(Stamp) -> bool) {
-        let is_idle = |share: &Share| share.starts().next().is_none() && other.find(share.first).is_err();
+        let is_idle = |share: &Share<'_>| share.starts().next().is_none() && other.find(share.first).is_err();
         self.shares.retain(|share| !(is_idle(share) && has_forgotten(share.last)));
     }
 
@@ -280,22 +322,19 @@ impl<'a> Tally<'a> {
     pub(super) fn restamp(mut self, shape: Shape, horizon: Time, stamp: Stamp) -> Option<Self> {
         let is_ahead = |old: Stamp| old.time > horizon;
         let is_foreign = |write: Stamp| is_ahead(write) && write.origin.region() != stamp.origin.region();
-        let is_taken = |share: &Share| share.is_touched() && is_ahead(share.last);
+        let is_taken = |share: &Share<'_>| share.is_touched() && is_ahead(share.last);
         if self.reset().is_some_and(is_ahead) || self.writes().any(is_foreign) || self.shares.iter().any(is_taken) {
             return None;
         }
         // No other region knows a share that has begun beyond the horizon. These become one.
         let unknown: Vec<_> = self.shares.extract_if(.., |share| is_ahead(share.first)).collect();
-        let mut amounts = unknown.into_iter().flat_map(|share| share.cells).map(|cell| cell.amount);
+        let mut amounts = unknown.iter().flat_map(|share| share.cells.iter()).map(|cell| cell.amount);
         if let Some(first) = amounts.next() {
-            let amount = amounts.try_fold(first, |sum, amount| sum::add(shape, &sum, &amount))?;
-            let share = Share::new(stamp, stamp, vec![Cell { first: stamp, amount }]);
-            self.shares.insert(self.find(stamp).err()?, share);
+            let amount = &amounts.try_fold(Amount::from_slice(first), |sum, amount| sum::add(shape, &sum, amount))?;
+            let share = self.shares.insert_mut(self.find(stamp).err()?, Share::new(stamp, stamp));
+            share.cells.push(Cell { first: stamp, amount });
         }
-        for share in self.shares.iter_mut().filter(|share| is_ahead(share.last)) {
-            share.last = stamp;
-            share.cells.iter_mut().for_each(|cell| cell.first = cell.first.min(stamp));
-        }
+        self.shares.iter_mut().filter(|share| is_ahead(share.last)).for_each(|share| share.lower(stamp));
         if let Some(ending) = self.ending.as_mut().filter(|ending| is_ahead(ending.stamp)) {
             (ending.life, ending.stamp) = (if is_ahead(ending.life) { stamp } else { ending.life }, stamp);
         }
@@ -306,9 +345,9 @@ impl<'a> Tally<'a> {
     ///
     /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.
     /// It begins a share, or takes over the one of its region that has rested longest.
-    fn share_of(&mut self, stamp: Stamp, dropped: Time) -> Option<&mut Share> {
+    fn share_of(&mut self, stamp: Stamp, dropped: Time) -> Option<&mut Share<'a>> {
         let is_known =
-            |share: &&Share| share.last.origin.region() == stamp.origin.region() && share.first.time > dropped;
+            |share: &&Share<'_>| share.last.origin.region() == stamp.origin.region() && share.first.time > dropped;
         let of_region = || self.shares.iter().filter(is_known);
         let own = of_region().find(|share| share.last.origin == stamp.origin);
         let resting =
@@ -317,7 +356,7 @@ impl<'a> Tally<'a> {
         match self.find(first) {
             Ok(index) => self.shares.get_mut(index),
             Err(_) if self.shares.len() >= SHARES_MAX => None,
-            Err(index) => Some(self.shares.insert_mut(index, Share::new(first, stamp, Vec::new()))),
+            Err(index) => Some(self.shares.insert_mut(index, Share::new(first, stamp))),
         }
     }
 
@@ -375,6 +414,7 @@ impl Tally<'_> {
     /// Returns the stamp up to which the field has lapsed, if it has. A later increment shows that, too.
     fn lapse(&self) -> Option<Stamp> {
         let ending = self.ending?;
-        ending.end().filter(|end| ending.has_lapsed || self.cells().any(|first| first > *end))
+        let mut cells = self.shares.iter().flat_map(|share| share.cells.starts());
+        ending.end().filter(|end| ending.has_lapsed || cells.any(|first| first > *end))
     }
 }

@@ -53,7 +53,8 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             arrived: &|| Time::ZERO,
         };
         let mut bytes = Vec::new();
-        from = cut.write(Stored::new(&value, top, |_| &collection), &mut bytes).map(|(next, _)| next);
+        let stored = Stored::new(&value, top, |_| &collection);
+        from = cut.write(stored, &stored.head(), &mut bytes).map(|(next, _)| next);
         pieces.push((top, bytes));
     }
     pieces
@@ -374,7 +375,9 @@ proptest! {
         stamps[6..].iter().for_each(|stamp| (head.note(*stamp), head.lack(*stamp)).1);
         let mut bytes = Vec::new();
         head.write(&mut bytes, head.greatest());
-        prop_assert_eq!(Head::read(&mut Reader(&bytes), head.greatest()), Some(head));
+        let mut read = Head::of_string(head.greatest(), None);
+        prop_assert_eq!(read.read(&mut Reader(&bytes), head.greatest()), Some(()));
+        prop_assert_eq!(read, head);
     }
 
     #[test]

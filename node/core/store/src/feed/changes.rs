@@ -4,7 +4,11 @@ use node_protocol::limits::PREFETCHED_KEYS;
 use smallvec::SmallVec;
 
 use super::FeedItem;
-use crate::{node::Store, records::Address};
+use crate::{
+    collection::Piece,
+    node::Store,
+    records::{Address, Record},
+};
 
 /// Finds the changes in a feed, which have to be applied at once: consecutive items of one slot, which lead from one
 /// state that the slot had to another, and consecutive items of one stripe with one stamp. Only a collection that
@@ -29,10 +33,11 @@ impl<'i> Changes<'i> {
         if self.items.len() >= PREFETCHED_KEYS && !self.items.last().is_some_and(|last| are_one(store, last, &item)) {
             self.end(store, apply)?;
         }
-        if let FeedItem::Record { slot, record } = &item
+        if let FeedItem::Record { slot, record: Record { key, .. } }
+        | FeedItem::Piece { slot, piece: Piece { key, .. } } = &item
             && self.keys.len() < PREFETCHED_KEYS
         {
-            self.keys.push(store.address_in(*slot, record.key));
+            self.keys.push(store.address_in(*slot, key));
         }
         self.items.push(item);
         Ok(())

@@ -37,6 +37,8 @@ pub(super) struct Context<'a> {
     pub(super) promise_limit: Time,
     /// The collections of which only the first piece was sent, until their lane takes them over.
     pub(super) begun: RefCell<Jobs>,
+    /// Room for the bytes of a piece.
+    pub(super) piece: RefCell<Vec<u8>>,
 }
 
 impl Context<'_> {

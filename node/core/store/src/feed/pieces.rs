@@ -11,7 +11,7 @@ use node_protocol::slot::{Slot, SlotSet};
 
 use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
-    collection::{Cut, Piece, Place, Stored, Wanted},
+    collection::{Cut, Head, Piece, Place, Stored, Wanted},
     limits::{PIECE_MEMBERS, RETOLD_TRACE_BYTES_MAX},
     memory::Entry,
     progress::{Seen, all_of},
@@ -54,6 +54,14 @@ struct Epoch {
     is_whole: bool,
 }
 
+/// The collection of an entry, with its head decoded.
+#[derive(Clone, Copy)]
+struct Held<'a> {
+    entry: Entry<'a>,
+    stored: Stored<'a>,
+    head: &'a Head,
+}
+
 impl Jobs {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -84,8 +92,7 @@ impl Jobs {
 }
 
 impl Epoch {
-    fn of(stripe: &Stripe, slot: Slot, stored: Stored<'_>) -> Self {
-        let head = stored.head();
+    fn of(stripe: &Stripe, slot: Slot, head: &Head) -> Self {
         let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.has_seen(slot, named));
         Self { born: head.born, gone: head.gone, dropped: head.dropped, is_whole }
     }
@@ -98,10 +105,22 @@ impl Context<'_> {
         stripe: &Stripe,
         slot: Slot,
         entry: Entry<'_>,
+        wanted: (Wanted, Standing),
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let Some(stored) = stripe.stored(entry) else { return 0 };
+        self.emit_held(stripe, slot, Held { entry, stored, head: &stored.head() }, wanted, emit)
+    }
+
+    fn emit_held(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        held @ Held { entry, stored, head }: Held<'_>,
         (wanted, standing): (Wanted, Standing),
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        let (Some(stored), key) = (stripe.stored(entry), entry.key()) else { return 0 };
+        let key = entry.key();
         let rule = self.other_region().map(|region| (stripe.prefixes.rule(key), region));
         if rule.is_some_and(|(rule, _)| rule.reach == Reach::Nothing) {
             return 0;
@@ -109,17 +128,19 @@ impl Context<'_> {
         let is_withheld = rule.is_some_and(|(rule, region)| !rule.shares_values_with(region));
         let needed = if stored.shape().is_patched() { Vocabulary::All } else { Vocabulary::Collections };
         if is_withheld || self.vocabulary < needed {
-            let marker = || Record { key, stamp: stored.head().written(), state: State::Evicted };
+            let marker = || Record { key, stamp: head.written(), state: State::Evicted };
             let record = stripe.as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
             return emit(&FeedItem::Record { slot, record });
         }
-        let began = Epoch::of(stripe, slot, stored);
-        let job = Job { wanted, next: Place::default(), began, again: None, standing };
+        let began = Epoch::of(stripe, slot, head);
+        let mut job = Job { wanted, next: Place::default(), began, again: None, standing };
         if !job.began.is_whole && stripe.settings.is_sabotaged(Sabotage::SilentDrop) {
             return 0;
         }
-        let (bytes, rest) = self.emit_piece(stripe, slot, (entry, stored), job, emit);
-        rest.into_iter().for_each(|job| self.begun.borrow_mut().add((slot, key.into()), job));
+        let (bytes, has_more) = self.emit_piece(stripe, slot, held, &mut job, emit);
+        if has_more {
+            self.begun.borrow_mut().add((slot, key.into()), job);
+        }
         bytes
     }
 
@@ -132,21 +153,18 @@ impl Context<'_> {
         (from, touched): (Time, u64),
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        let is_forgotten = |stored: Stored<'_>| {
-            let under = stored.head().whole_under();
-            from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole)
-        };
+        let Some(stored) = stripe.stored(entry) else { return 0 };
+        let held = Held { entry, stored, head: &stored.head() };
+        let under = held.head.whole_under();
+        let is_forgotten = from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole);
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
-        let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
-        if stripe.stored(entry).is_some_and(|stored| is_forgotten(stored) || has_expired(stored)) {
-            return self.emit_seen(stripe, slot, emit)
-                + self.emit_collection(stripe, slot, entry, (Wanted::Whole, Standing::Unknown), emit);
-        }
+        let is_whole = is_forgotten || is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
-        let creates = || stripe.stored(entry).is_some_and(|stored| stored.head().born.time >= from);
-        let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.floor(slot) > Stamp::ZERO || creates());
-        let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
-        bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, Standing::Unknown), emit)
+        let is_unvouched =
+            || (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from) && stripe.arrived(slot) == Time::ZERO;
+        let bytes = if is_whole || is_unvouched() { self.emit_seen(stripe, slot, emit) } else { 0 };
+        let wanted = if is_whole { Wanted::Whole } else { Wanted::Recent { from, touched } };
+        bytes + self.emit_held(stripe, slot, held, (wanted, Standing::Unknown), emit)
     }
 
     /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
@@ -183,15 +201,15 @@ impl Context<'_> {
         if self.other_region().is_some() { stripe.settings.frontier() } else { Time::MAX }
     }
 
-    /// Emits the next piece of a job. Returns its size, and the job if it has more.
+    /// Emits the next piece of a job. Returns its size, and whether the job has more.
     fn emit_piece(
         &self,
         stripe: &Stripe,
         slot: Slot,
-        (entry, stored): (Entry<'_>, Stored<'_>),
-        job: Job,
+        Held { entry, stored, head }: Held<'_>,
+        job: &mut Job,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> (usize, Option<Job>) {
+    ) -> (usize, bool) {
         let has_forgotten_early = stripe.has_forgotten_early(slot);
         let cut = Cut {
             wanted: &job.wanted,
@@ -203,23 +221,24 @@ impl Context<'_> {
             ends_only_seen: !has_forgotten_early && self.vocabulary == Vocabulary::All,
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
-            knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).floor.lost(),
+            knows_forgotten: job.standing == Standing::Abreast && head.lost <= stripe.table(slot).floor.lost(),
             is_current: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };
-        let mut bytes = Vec::new();
-        let rest = cut.write(stored, &mut bytes);
+        let mut bytes = self.piece.borrow_mut();
+        let rest = cut.write(stored, head, &mut bytes);
         let piece = Piece { key: entry.key(), stamp: entry.stamp(), bytes: &bytes };
         let size = emit(&FeedItem::Piece { slot, piece });
-        match (rest, job.again) {
-            (Some((next, true)), again) => (size, Some(Job { wanted: Wanted::Whole, next, again, ..job })),
-            (Some((next, false)), again) => (size, Some(Job { next, again, ..job })),
-            (None, again) => {
-                let began = || Epoch::of(stripe, slot, stored);
-                (size, again.map(|wanted| Job { wanted, next: Place::default(), began: began(), again: None, ..job }))
+        match rest {
+            Some((next, true)) => (job.wanted, job.next) = (Wanted::Whole, next),
+            Some((next, false)) => job.next = next,
+            None => {
+                let Some(wanted) = job.again.take() else { return (size, false) };
+                (job.wanted, job.next, job.began) = (wanted, Place::default(), Epoch::of(stripe, slot, head));
             }
         }
+        (size, true)
     }
 }
 
@@ -235,8 +254,8 @@ impl Lane {
         let Some(((slot, key), mut job)) = self.jobs.0.pop_first() else { return 0 };
         let entry = stripe.entries_at(stripe.address(slot, &key)).find(|entry| entry.is_record_of(&key));
         let held = entry.and_then(|entry| Some((entry, stripe.stored(entry)?)));
-        let now = held.map(|(_, stored)| Epoch::of(stripe, slot, stored));
-        let (Some(held), Some(now)) = (held, now.filter(|now| now.is_whole || !job.began.is_whole)) else {
+        let now = held.map(|(_, stored)| Epoch::of(stripe, slot, &stored.head()));
+        let (Some((entry, stored)), Some(now)) = (held, now.filter(|now| now.is_whole || !job.began.is_whole)) else {
             // A scan finds out what has become of the key.
             self.queue_again(slot);
             return 1;
@@ -253,8 +272,9 @@ impl Lane {
             scan.tell_traces(stripe, context, RETOLD_TRACE_BYTES_MAX, emit);
         }
         context.emit_seen(stripe, slot, emit);
-        let (_, rest) = context.emit_piece(stripe, slot, held, job, emit);
-        self.jobs.0.extend(rest.map(|job| ((slot, key), job)));
+        let held = Held { entry, stored, head: &stored.head() };
+        let (_, has_more) = context.emit_piece(stripe, slot, held, &mut job, emit);
+        self.jobs.0.extend(has_more.then_some(((slot, key), job)));
         PIECE_MEMBERS
     }
 }

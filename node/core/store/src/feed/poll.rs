@@ -159,6 +159,7 @@ impl Feed {
             now,
             promise_limit: self.promise_limit,
             begun: RefCell::default(),
+            piece: RefCell::default(),
         };
         let (settings, region) = (store.settings(), context.other_region());
         settings.without_collections.note(region, self.vocabulary < Vocabulary::Collections, now.wall);

@@ -195,10 +195,17 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let ends_here = is_current || stripe.settings.is_sabotaged(Sabotage::SkipOverwritten);
         let end = if ends_here { change.end } else { end };
         let distance = end.distance(change.start);
+        // Above the floor, a later write of a key has no more reason for a scan than an earlier one.
+        let mut passed = None;
+        let needs_scan = |(_, item): (LogPosition, Item)| {
+            if passed.is_some_and(|passed| repeats(passed, item)) {
+                return false;
+            }
+            passed = Some(item).filter(|item| item.stamp() > stripe.floor(slot) && self.is_news(slot, *item));
+            self.needs_scan(slot, item, ends_here)
+        };
         // This is decided before anything is sent: a part of a run is no state.
-        if (!ends_here && distance > LOOK_AHEAD_MAX)
-            || stripe.log.items_of(slot, change.start..end).any(|(_, item)| self.needs_scan(slot, item, ends_here))
-        {
+        if !ends_here && distance > LOOK_AHEAD_MAX || stripe.log.items_of(slot, change.start..end).any(needs_scan) {
             return Err(NeedsScan);
         }
         self.looks += distance as usize / SKIPS_PER_LOOK;
@@ -240,6 +247,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let mut collections = BTreeMap::new();
         // The same for those that are sent whole. The consumer applies a large one in steps, which would divide the run.
         let mut regained = BTreeMap::new();
+        // The last item that has named nothing but collections. Their pieces have the later writes as well.
+        let mut noted = None;
         for (position, item) in stripe.log.items_of(slot, positions) {
             // A piece ends between two changes, unless a single change is too large.
             let most = if last.replace(item.stamp()) == last { 2 * RUN_BYTES_MAX } else { RUN_BYTES_MAX };
@@ -247,12 +256,19 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 break;
             }
             (end, self.looks) = (position.next(), self.looks + 1);
-            if !self.is_news(slot, item) && !overwriting.contains(&item.stamp()) {
+            if noted.is_some_and(|noted| repeats(noted, item))
+                || !self.is_news(slot, item) && !overwriting.contains(&item.stamp())
+            {
                 continue;
             }
             match item.subject() {
                 Subject::Key(at) => {
-                    for entry in stripe.entries_at(at).filter(|entry| entry.is_collection()) {
+                    noted = Some(item).filter(|item| item.stamp().origin == stripe.hlc.origin());
+                    for entry in stripe.entries_at(at) {
+                        if !entry.is_collection() {
+                            noted = None;
+                            continue;
+                        }
                         let time = self.earliest(slot, item, position);
                         let (_, from, _) = collections.entry(entry.key()).or_insert((entry, time, position));
                         *from = time.min(*from);
@@ -311,6 +327,13 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             self.bytes += self.context.emit_if_expired(self.stripe, slot, entry, seen, &mut self.emit);
         }
     }
+}
+
+/// Returns whether two items name writes of one origin to one address, in this order.
+#[inline(always)]
+fn repeats(first: Item, later: Item) -> bool {
+    let is_later = first.stamp().origin == later.stamp().origin && first.stamp().time <= later.stamp().time;
+    is_later && matches!((first.subject(), later.subject()), (Subject::Key(one), Subject::Key(other)) if one == other)
 }
 
 /// Passing over this many items of other slots takes as long as examining one.

@@ -189,8 +189,18 @@ impl Collection {
         merged: &mut Merged,
     ) {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
-        sent.clear(head.cleared);
         let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
+        let is_untouched = dropped == Time::ZERO && sent.oldest(member.stamp) > head.cleared.max(gone);
+        if is_untouched && sent.has_only_grown(&held) && !sent.is_overfull() {
+            // This is the usual case. The steps below would give the member as it was sent.
+            for write in sent.growth(&held) {
+                head.note(write);
+                merged.note(write);
+            }
+            self.members.set(member);
+            return;
+        }
+        sent.clear(head.cleared);
         sent.drop_idle_shares(&held, |last| last <= gone && witness.has_seen(last));
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
