@@ -14,7 +14,10 @@ use super::{
     coding::{Reader, put_counted, put_stamp},
     order::Shape,
 };
-use crate::{limits::CELLS_PER_SHARE, types::sum};
+use crate::{
+    limits::CELLS_PER_SHARE,
+    types::sum::{self, Total},
+};
 
 /// Most cells take no more bytes.
 const USUAL_BYTES: usize = 32;
@@ -92,6 +95,15 @@ impl<'a> Cells<'a> {
     #[inline]
     pub(super) fn starts(&self) -> impl Iterator<Item = Stamp> {
         self.iter().map(|cell| cell.first)
+    }
+
+    /// Adds all amounts to a total.
+    #[inline]
+    pub(super) fn add_to(&self, shape: Shape, total: &mut Total) {
+        let mut rest = Reader(&self.bytes);
+        while let Some(amount) = rest.skip_stamp().and_then(|()| rest.counted()) {
+            total.add(shape, amount);
+        }
     }
 
     /// Ends the cells that began up to a stamp.

@@ -180,6 +180,12 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
+    pub(super) fn skip_stamp(&mut self) -> Option<()> {
+        let class = self.byte()?;
+        self.bytes(stamp_bytes(class)).map(drop)
+    }
+
+    #[inline(always)]
     pub(super) fn stamp(&mut self, base: Stamp) -> Option<Stamp> {
         match (self.byte()?, self.0.first_chunk()) {
             (0, _) => Some(base),

@@ -183,7 +183,7 @@ impl<'a> Leaf<'a> {
         }
         let mut count = 0;
         for packed in self.packed() {
-            if packed.name.last() == name.last() && same_key(packed.name, name) {
+            if packed.name.last() == name.last() && (name.is_empty() || same_key(packed.name, name)) {
                 return (count, Ok(packed));
             }
             count += 1;

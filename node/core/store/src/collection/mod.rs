@@ -311,7 +311,7 @@ impl Collection {
 
 impl<'a> Stored<'a> {
     /// Reads the value of an entry with this stamp. `large` returns a large collection by its number.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn new(value: &'a [u8], greatest: Stamp, large: impl FnOnce(u32) -> &'a Collection) -> Self {
         Self { value, greatest, large: Self::number_in(value).map(large) }
     }

@@ -17,6 +17,7 @@
 //! ```
 
 use clock::{Stamp, Time};
+use smallvec::SmallVec;
 
 use super::{
     cells::Cell,
@@ -145,11 +146,9 @@ impl<'a> Tally<'a> {
             total.add(shape, value);
         }
         for share in &self.shares {
-            for cell in share.terms(shape).iter() {
-                if Some(cell.first) > lapse {
-                    total.add(shape, cell.amount);
-                }
-            }
+            let mut terms = share.terms(shape);
+            lapse.into_iter().for_each(|lapse| terms.to_mut().clear(lapse));
+            terms.add_to(shape, &mut total);
         }
         total.amount()
     }
@@ -176,25 +175,21 @@ impl<'a> Tally<'a> {
         self.shares.iter().fold(base.max(self.expiry_stamp()), |latest, share| latest.max(Some(share.last)))
     }
 
-    /// Returns whether some shares have grown since an earlier state, and nothing else has happened. Joining the two
-    /// then gives this one.
-    #[inline]
-    pub(super) fn has_only_grown(&self, earlier: &Self) -> bool {
-        let follows = |(share, former): (&Share<'_>, &Share<'_>)| {
-            let is_plain = share.first == former.first && !share.is_touched() && !former.is_touched();
-            is_plain && (share.last > former.last || share == former)
-        };
-        (self.base == earlier.base && self.ending.is_none() && earlier.ending.is_none())
-            && self.shares.len() == earlier.shares.len()
-            && self.shares.iter().zip(&earlier.shares).all(follows)
-            && self.growth(earlier).next().is_some()
-    }
-
-    /// Returns the latest increment of each share that [has grown](Self::has_only_grown).
-    #[inline]
-    pub(super) fn growth(&self, earlier: &Self) -> impl Iterator<Item = Stamp> {
-        let pairs = self.shares.iter().zip(&earlier.shares);
-        pairs.filter(|(share, former)| share.last > former.last).map(|(share, _)| share.last)
+    /// Returns the latest increments of a member since an earlier state, if nothing else has happened to it and all of
+    /// it is later than `floor`. Joining the two states then gives the later one.
+    pub(super) fn growth(earlier: Member<'a>, member: Member<'a>, floor: Stamp) -> Option<SmallVec<[Stamp; 2]>> {
+        let (before, after, mut writes) = (Self::of(Some(earlier)), Self::of(Some(member)), SmallVec::new());
+        let is_plain = before.ending.is_none() && after.ending.is_none() && !after.is_overfull();
+        let is_alike = before.base == after.base && before.shares.len() == after.shares.len();
+        (is_plain && is_alike && after.oldest(member.stamp) > floor).then_some(())?;
+        for (former, share) in before.shares.iter().zip(&after.shares) {
+            if share.first == former.first && share.last > former.last && !share.is_touched() && !former.is_touched() {
+                writes.push(share.last);
+            } else if share != former {
+                return None;
+            }
+        }
+        (!writes.is_empty()).then_some(writes)
     }
 
     /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.

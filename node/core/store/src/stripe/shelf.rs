@@ -50,7 +50,7 @@ pub(super) struct Account {
 }
 
 impl Shelf {
-    #[inline]
+    #[inline(always)]
     pub(super) fn stored<'s>(&'s self, entry: Entry<'s>) -> Option<Stored<'s>> {
         let large = |number: u32| self.large[number as usize].as_deref().expect("it is not open");
         entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))

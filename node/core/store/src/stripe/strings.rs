@@ -59,10 +59,10 @@ impl Stripe {
         let Some(held) = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle)) else { return true };
         // Other regions do not have a fill. And a base stands for all patches with its stamp.
         let is_new = self.joint == Joint::At(held.stamp());
-        match self.stored(held) {
+        match shape_of(held) {
             None => !(held.is_fill() || is_new && shape.is_patched()),
-            Some(stored) if stored.shape() == shape || !stored.shape().is_string() => true,
-            Some(stored) => !is_new && !stored.head().is_partial() && self.fetches(key, now),
+            Some(other) if other == shape || !other.is_string() => true,
+            Some(_) => !is_new && self.stored(held).is_some_and(|it| !it.head().is_partial()) && self.fetches(key, now),
         }
     }
 

@@ -121,6 +121,21 @@ impl Collection {
         };
         let held = if is_new { None } else { self.members.view().member(&member.name) };
         let is_accepted = match held.filter(|held| !says_nothing(held)) {
+            // The usual case of increments. Merging the tallies would give the member as it was sent.
+            Some(held)
+                if !member.tally.is_empty()
+                    && member.value.is_some()
+                    && held.value.is_some()
+                    && dropped == Time::ZERO
+                    && let Some(writes) = Tally::growth(held, member, self.head.cleared.max(gone)) =>
+            {
+                for &write in &writes {
+                    self.head.note(write);
+                    merged.note(write);
+                }
+                self.members.set(member);
+                false
+            }
             held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
                 if let Some(held) = held {
                     merged.note_field(held, member, witness);
@@ -189,18 +204,8 @@ impl Collection {
         merged: &mut Merged,
     ) {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
-        let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
-        let is_untouched = dropped == Time::ZERO && sent.oldest(member.stamp) > head.cleared.max(gone);
-        if is_untouched && sent.has_only_grown(&held) && !sent.is_overfull() {
-            // This is the usual case. The steps below would give the member as it was sent.
-            for write in sent.growth(&held) {
-                head.note(write);
-                merged.note(write);
-            }
-            self.members.set(member);
-            return;
-        }
         sent.clear(head.cleared);
+        let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
         sent.drop_idle_shares(&held, |last| last <= gone && witness.has_seen(last));
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));

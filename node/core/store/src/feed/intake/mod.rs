@@ -461,7 +461,7 @@ impl Intake {
             let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
         }
-        let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
+        let Some(content) = &piece.content() else { return Ok(Outcome::Refused) };
         // The stamp of the piece may be that of a floor.
         let written = content.head.written().max(content.head.cleared);
         if self.source == Source::Original && written.time <= stripe.settings.frontier() {
@@ -490,7 +490,7 @@ impl Intake {
             is_scanning: scan.is_some(),
             told: scan.and_then(Option::as_ref),
         };
-        let (content, staged) = (removals.as_ref().unwrap_or(&content), staged.filter(|_| takes_additions));
+        let (content, staged) = (removals.as_ref().unwrap_or(content), staged.filter(|_| takes_additions));
         let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
         // that lacks a collection cannot tell what it has lost of it, except to a region that returns.
