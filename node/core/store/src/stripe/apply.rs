@@ -57,9 +57,11 @@ impl Stripe {
             entry.filter(|it| it.is_collection() && it.stamp() >= record.stamp).and_then(|it| self.stored(it))
         {
             let head = stored.head();
-            if stored.shape().is_patched() && record.state.kind() == Kind::Value && record.stamp == head.written() {
-                // The sender has folded all patches.
-                let was_hidden = entry.is_some_and(|held| held.kind() != Kind::Value);
+            let is_value = record.state.kind() == Kind::Value;
+            let was_hidden = entry.is_some_and(|held| held.kind() != Kind::Value);
+            let is_fold = stored.shape().is_patched() && is_value && record.stamp == head.written();
+            // Finality: a delete is forgotten, a repeated patch leaves a head, and the fold of that patch follows.
+            if is_fold && !(was_hidden && record.stamp < head.gone) {
                 self.install_anew(at, found, record, now)?;
                 self.end_lack(at.slot, record.key);
                 if was_hidden {
@@ -67,7 +69,7 @@ impl Stripe {
                 }
                 return Ok(Outcome::Applied);
             }
-            if record.state.kind() != Kind::Value || !head.is_ended_by(record.stamp) {
+            if !(is_fold || is_value && head.is_ended_by(record.stamp)) {
                 let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
                 self.disturb_fill(at, record.key, record.stamp, outcome);
                 return Ok(outcome);

@@ -1,7 +1,7 @@
-//! What arrives twice, or by a detour, makes no region send its slot again.
+//! What arrives twice, or by a detour, brings nothing back and makes no region send its slot again.
 
 use clock::{Incarnation, Origin, Time};
-use node_store::{Feed, Intake, Scope};
+use node_store::{Feed, FeedItem, Intake, OwnedItem, Polled, Scope, Seen};
 
 use super::{Link, node, replica_of, run, settle, the_slot};
 use crate::support::{at_ms, origin, region};
@@ -46,4 +46,26 @@ fn writes_of_another_region_that_a_former_primary_returns() {
     assert_eq!(run(&next, "EXISTS {t}string {t}set", 10), [":2"]);
     onward.flow(10);
     assert_eq!(onward.values, before);
+}
+
+#[test]
+fn patch_and_its_fold_that_arrive_again_after_a_forgotten_delete() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let mut items = Vec::new();
+    let mut keep = |mut feed: Feed, ms| {
+        let mut keep = |item: &FeedItem<'_>| items.extend(item.key().map(|_| OwnedItem::of(item)));
+        while feed.poll(us, at_ms(ms), usize::MAX, |item| (keep(item), 1).1) == Polled::More {}
+    };
+    run(us, "SET {t}k a", 1);
+    settle(&[us, eu], 2);
+    run(us, "APPEND {t}k b", 10);
+    keep(Link::new(us, eu, 11).feed, 11);
+    (1..20).for_each(|second| settle(&[us, eu], 1_000 * second));
+    keep(Feed::clone_all(us, Scope::Region(region(1)), eu.origin()), 20_000);
+    let items: Vec<_> = items.iter().map(OwnedItem::item).collect();
+    assert!(matches!(items[..], [FeedItem::Piece { .. }, FeedItem::Record { .. }]), "{items:?}");
+    run(eu, "DEL {t}k", 20_001);
+    settle(&[us, eu], 21_000);
+    Intake::of_region(None).take_change(eu, &items, &Seen::new(), at_ms(22_000)).unwrap();
+    assert_eq!(run(eu, "EXISTS {t}k", 22_001), [":0"]);
 }
