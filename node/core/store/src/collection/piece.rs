@@ -372,11 +372,13 @@ impl Cut<'_> {
         // The writes that a remainder leaves out still have to reach the consumer.
         let is_passed_on = |it: Stamp| (is_copy || !is_recent && self.is_whole) && it.time > head.dropped;
         let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
+        // The creation may only count as seen here. The consumer has to serve the copy all the same.
+        let born = if head.born <= head.cleared && head.cleared < head.named { head.named } else { head.born };
         let mut sent = Head {
             top: head.top,
             cleared: head.cleared,
             gone,
-            born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
+            born: if is_copy && taken.next.is_none() || is_creation && !is_all { born } else { Stamp::ZERO },
             named: head.named,
             expiry_stamp: head.expiry_stamp,
             extended: head.extended,
