@@ -159,6 +159,11 @@ impl<'e> Edit<'e> {
         if self.sharing == Sharing::Alone { self.now } else { self.stamp.time }
     }
 
+    /// Returns the time by this node's clock. That of the [write](Self::time) may be later.
+    pub const fn clock(&self) -> Time {
+        self.now
+    }
+
     /// Returns a time up to which the writes of all regions have arrived. Except in a stream, they have everywhere.
     pub const fn settled(&self) -> Time {
         self.settled

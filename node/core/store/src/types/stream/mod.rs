@@ -200,9 +200,11 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     let (last, region) = (Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
     let id = match wanted {
         NewId::Generated => {
-            let now = edit.time().unix_ms();
-            let may_lack_later = last.ms > now && !edit.is_alone() && !edit.is_own(&entry_name(last));
-            if may_lack_later { last.leap(now) } else { last }.generate_after(now, region)
+            let (now, clock) = (edit.time().unix_ms(), edit.clock().unix_ms());
+            // A predecessor's clock was ahead, and this write follows its stamp into the same millisecond.
+            let follows = last.ms == now && now > clock && region.is_none_or(|region| region == last.region());
+            let may_lack_later = (last.ms > now || follows) && !edit.is_alone() && !edit.is_own(&entry_name(last));
+            if may_lack_later { last.leap(if follows { clock } else { now }) } else { last }.generate_after(now, region)
         }
         NewId::Within(ms) => last.generate_after(ms, region).filter(|id| id.ms == ms),
         NewId::Given(id) => Some(id).filter(|id| *id > last),

@@ -4,7 +4,7 @@ use clock::Time;
 use node_store::{Store, StoreOptions, limits::LAG_STEPS_MAX};
 
 use super::{Link, node, run, settle};
-use crate::support::{at_ms, options, origin, region};
+use crate::support::{at_ms, nodes::replica_among, options, origin, region};
 
 /// Returns the jobs that a consumer gets.
 fn take(store: &Store, ms: u64) -> Vec<String> {
@@ -142,4 +142,18 @@ fn lag_counts_late_entries_within_the_limit_of_its_walk_and_beyond_it() {
         assert_eq!(lag(5_006), format!(":{late}"), "from {start}");
         assert_eq!((take(&us, 5_007).len() as u64, &*lag(5_008)), (late, ":0"));
     }
+}
+
+#[test]
+fn successor_repeats_no_id_of_a_primary_whose_clock_was_ahead() {
+    let (former, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    let next = replica_among(&former, 2);
+    add(&former, "first", 5_000);
+    Link::new(&former, &next, 1_000).flow(1_000);
+    add(&former, "unreplicated", 1_001);
+    Link::new(&former, &eu, 1_002).flow(1_002);
+    next.begin_incarnation(origin(1, 1), at_ms(2_000).wall, at_ms(2_500).wall);
+    add(&next, "new", 2_001);
+    settle(&[&next, &eu], 6_000);
+    assert_eq!([&next, &eu].map(|store| run(store, "XLEN jobs", 6_002)), [[":3"], [":3"]]);
 }
