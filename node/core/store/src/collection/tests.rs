@@ -266,13 +266,18 @@ proptest! {
 /// A member as it is stored: its value, its stamp and its tally.
 type Bytes = (Option<Vec<u8>>, Stamp, Vec<u8>);
 
-fn tally_of((value, stamp, tally): &Bytes) -> Tally<'_> {
-    Tally::of(Some(Member { tally, ..Member::plain(b"", value.as_deref(), *stamp) }))
+fn member_of((value, stamp, tally): &Bytes) -> Member<'_> {
+    Member { tally, ..Member::plain(b"", value.as_deref(), *stamp) }
+}
+
+fn tally_of(bytes: &Bytes) -> Tally<'_> {
+    Tally::of(Some(member_of(bytes)))
 }
 
 fn bytes_of(tally: &Tally<'_>) -> Bytes {
     let written = tally.write(Shape::Hash).unwrap();
     let member = written.member(b"");
+    assert!(Tally::is_valid(member), "{tally:?}");
     (member.value.map(<[u8]>::to_vec), member.stamp, member.tally.to_vec())
 }
 
@@ -295,7 +300,10 @@ fn states_of_a_field() -> impl Strategy<Value = Vec<Bytes>> {
             regions[region] = match what {
                 0 => (None, stamp, Vec::new()),
                 1 => (Some(text), stamp, Ending::of_write(expiry.filter(|_| other > 0)).to_vec()),
-                2 | 3 => bytes_of(&tally.add(Shape::Hash, &text, stamp, [Time::ZERO, Time::ZERO]).unwrap()),
+                2 | 3 => {
+                    tally.add(Shape::Hash, &text, stamp, [Time::ZERO, Time::ZERO]).unwrap();
+                    bytes_of(&tally)
+                }
                 4..7 if tally.terms().next().is_some() => {
                     tally.set_expiry(expiry.filter(|_| other > 0), stamp, Stamp::ZERO);
                     bytes_of(&tally)
@@ -315,6 +323,16 @@ proptest! {
         prop_assert_eq!(&join(a, a), a);
         prop_assert_eq!(join(a, b), join(b, a));
         prop_assert_eq!(join(&join(a, b), c), join(a, &join(b, c)));
+    }
+
+    #[test]
+    fn field_that_has_only_grown_is_the_join_with_its_earlier_state(states in states_of_a_field()) {
+        for (held, sent) in states.iter().flat_map(|held| states.iter().map(move |sent| (held, sent))) {
+            let Some(writes) = Tally::growth(member_of(held), member_of(sent), Stamp::ZERO) else { continue };
+            let is_new = |write: &Stamp| tally_of(held).writes().all(|known| known != *write);
+            prop_assert_eq!(writes.to_vec(), tally_of(sent).writes().filter(is_new).collect::<Vec<_>>());
+            prop_assert_eq!(&join(held, sent), sent);
+        }
     }
 
     #[test]
