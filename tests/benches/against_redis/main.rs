@@ -7,14 +7,16 @@
 //! ```text
 //! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [PART…]]
 //! ```
-//! The parts are `strings`, `values`, `collections`, `streams`, `channels`, `memory` and [`linked`]. The part `values`
-//! draws `docs/value_sizes.svg`.
+//! The parts are `strings`, `values`, `collections`, `streams`, `channels`, `memory`, [`linked`] and [`memcached`]. The
+//! part `values` draws `docs/value_sizes.svg`.
 //! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
-//! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
+//! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian, except to `linked`. The last row of strings needs
+//! `ulimit -n 20000`.
 
 #[path = "../flood/mod.rs"]
 mod flood;
 mod linked;
+mod memcached;
 mod plot;
 mod values;
 
@@ -116,15 +118,15 @@ const IN_MEMORY: &[(&str, Filling, u64)] = &[
 
 fn main() -> Result<()> {
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(ROUNDS);
-    let parts = ["strings", "values", "collections", "streams", "channels", "memory", "linked"];
+    let parts = ["strings", "values", "collections", "streams", "channels", "memory", "linked", "memcached"];
     let parts = parts.map(|part| env::args().any(|argument| argument == part));
-    let [strings, values, collections, streams, channels, memory, linked] =
+    let [strings, values, collections, streams, channels, memory, linked, memcached] =
         if parts.contains(&true) { parts } else { [true; _] };
     let peers = env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into());
     let builds = [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY").map(PathBuf::from));
     let programs = Programs { peers: env::split_paths(&peers).collect(), builds: builds.collect() };
     pin(process::id(), CORES[1])?;
-    println!("columns: {:?}, {:?}", programs.peers, programs.builds);
+    programs.print_columns();
     println!("times: microseconds per command (user + kernel), median of {rounds} rounds, and ratio to the best peer");
     if strings {
         programs.compare_times(&programs.start_with(STRINGS)?, ON_STRINGS, KEYS, rounds)?;
@@ -147,6 +149,9 @@ fn main() -> Result<()> {
     if linked {
         linked::compare(&programs, rounds)?;
     }
+    if memcached {
+        memcached::compare(&programs, rounds)?;
+    }
     Ok(())
 }
 
@@ -156,6 +161,10 @@ struct Programs {
 }
 
 impl Programs {
+    fn print_columns(&self) {
+        println!("columns: {:?}, {:?}", self.peers, self.builds);
+    }
+
     /// Returns the ratio of each row.
     fn compare_times(&self, servers: &[Server], rows: &[Row], numbers: u64, rounds: usize) -> Result<Vec<f64>> {
         let compare = |&(request, pipeline, connections, commands): &Row| {
@@ -255,14 +264,19 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a server. `PORT` in an argument stands for a free port.
+    /// Starts a server that speaks the Redis protocol, and waits until it is up.
     fn start(program: &Path, arguments: &[&str]) -> Result<Self> {
+        let server = Self::spawn(program, arguments)?;
+        server.connect().map(|_| server)
+    }
+
+    /// Starts a server. `PORT` in an argument stands for a free port.
+    fn spawn(program: &Path, arguments: &[&str]) -> Result<Self> {
         let (port, log) = (free_address()?.port(), tempfile::NamedTempFile::new()?);
         let mut command = Command::new("taskset");
         command.args(["-c", &CORES[0].to_string()]).arg(program).stdout(Stdio::null());
         command.args(arguments.iter().map(|argument| argument.replace("PORT", &port.to_string())));
-        let server = Self { process: ChildProcess::start(&mut command, log.path())?, port };
-        server.connect().map(|_| server)
+        Ok(Self { process: ChildProcess::start(&mut command, log.path())?, port })
     }
 
     fn connect(&self) -> Result<Connection> {

@@ -35,7 +35,7 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
 ///
 /// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, `VALUE7` for 7,
 /// `LIMITER` for the script of a rate limiter, and `STAR` for an asterisk. The words after `*` come ten times, and `@`
-/// counts them.
+/// counts them. A command that ends its lines with `CRLF` is sent as text, for memcached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request(pub(crate) &'static str, pub(crate) usize);
 
@@ -47,17 +47,20 @@ impl Request {
         let (first, repeated) = self.0.split_once('*').unwrap_or((self.0, ""));
         let repeats = (0..REPEATS).map(|count| repeated.replace('@', &count.to_string()));
         let text = repeats.fold(first.to_owned(), |text, repeat| text + &repeat);
-        out.extend(format!("*{}\r\n", text.split_whitespace().count()).bytes());
-        for word in text.split_whitespace() {
-            let word = match word {
-                _ if let Some(size) = word.strip_prefix("VALUE") => "v".repeat(size.parse().unwrap_or(VALUE_BYTES)),
-                "LIMITER" => LIMITER.to_owned(),
-                "STAR" => "*".to_owned(),
-                "%" => number().to_string(),
-                _ => word.strip_suffix('#').map_or_else(|| word.to_owned(), |name| format!("{name}{:012}", number())),
-            };
-            out.extend(format!("${}\r\n{word}\r\n", word.len()).bytes());
+        let words = text.split_whitespace().map(|word| match word {
+            _ if let Some(size) = word.strip_prefix("VALUE") => "v".repeat(size.parse().unwrap_or(VALUE_BYTES)),
+            "LIMITER" => LIMITER.to_owned(),
+            "STAR" => "*".to_owned(),
+            "%" => number().to_string(),
+            _ => word.strip_suffix('#').map_or_else(|| word.to_owned(), |name| format!("{name}{:012}", number())),
+        });
+        let words: Vec<_> = words.collect();
+        if text.ends_with("CRLF") {
+            let lines = words.split(|word| word == "CRLF").map(|line| line.join(" "));
+            return out.extend(lines.collect::<Vec<_>>().join("\r\n").bytes());
         }
+        out.extend(format!("*{}\r\n", words.len()).bytes());
+        words.iter().for_each(|word| out.extend(format!("${}\r\n{word}\r\n", word.len()).bytes()));
     }
 }
 
@@ -137,7 +140,7 @@ pub(crate) fn connect(port: u16, count: u64) -> Result<Vec<TcpStream>> {
     let open = |_| {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
-        // The reply shows that the server has done the work for a new client.
+        // The reply shows that the server has done the work for a new client. Memcached's error is as long.
         stream.write_all(b"PING\r\n")?;
         stream.read_exact(&mut [0; "+PONG\r\n".len()])?;
         stream.set_nonblocking(true)?;
