@@ -119,8 +119,8 @@ pub(crate) const GOSSIP_WAITING: usize = 1_024;
 pub(crate) const EMPTY_AFTER: Duration = Duration::from_secs(30);
 
 /// How often a node checks whether the machine has slept. For this long, its clocks may lack the time of the sleep.
-/// Workers check the lease with a clock that never does.
-pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Workers check the lease with a clock that never does. The check shares its wake-up with that of elections.
+pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a node asks the others for their time.
 pub(crate) const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
