@@ -205,6 +205,16 @@ pub const BUSY_DELAYS: u32 = 3;
 /// the timer adds 0.3 ms of lag.
 pub const BUSY_RECORDS: usize = 6;
 
+/// The processor is scarce while a worker waits for it for more than one part in this many of the time. It is ample
+/// again at a quarter of that. Policy: busy streams send fewer and larger batches.
+pub const SCARCE_WAIT_SHARE: u32 = 16;
+
+/// The most that scarcity multiplies `batch_delay` by.
+pub const BATCH_STRETCH_MAX: u32 = 8;
+
+/// Scarcity does not raise `batch_delay` above this. A failover loses the writes of one such time.
+pub const STRETCHED_DELAY_MAX: Duration = Duration::from_millis(8);
+
 /// How long a store has to be unchanged before its streams use the idle heartbeat. That is long enough for the last
 /// change to pass the frontier, even if it has to be relayed.
 pub const IDLE_AFTER: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@
 //! 2. Correct the clock, once a second.
 //! 3. Close idle clients, end an expired pause, and update the rates for INFO and the hot keys.
 //! 4. Apply renewed certificates, every [`CERTIFICATES_INTERVAL`] and when the configuration is reloaded.
+//! 5. Adapt the size of batches to how scarce the processor is.
 
 mod disk;
 mod idle;
@@ -69,7 +70,11 @@ impl Housekeeping {
         while !server.stopping.is_cancelled() {
             self.round();
             let (then, mut turns) = (server.clock.now().monotonic, server.pending_turns());
+            let served = server.stats.turns();
             thread::park_timeout(HOUSEKEEPING_INTERVAL);
+            if served != server.stats.turns() || server.store.settings().batch_stretch() > 1 {
+                server.stretch_batches(server.clock.now().monotonic.saturating_sub(then));
+            }
             // Clients that wait for a long turn of their worker are not idle.
             if let Some(timeout) = server.parameters.timeout().filter(|_| turns.is_over()) {
                 server.clients.close_idle(then, timeout);

@@ -2,6 +2,7 @@
 
 pub(crate) mod allocator;
 pub mod container;
+pub(crate) mod crowding;
 pub mod process;
 pub mod rests;
 pub mod unix_socket;

@@ -20,10 +20,12 @@ use std::{
             Ordering::{Relaxed, SeqCst},
         },
     },
+    time::Duration,
 };
 
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
+use geo_link_core::stream::next_stretch;
 use node_cluster::Place;
 use node_commands::swap::Swap;
 use node_store::{
@@ -38,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
+    machine::crowding::Crowding,
     machine::process,
     parts::{
         channels::Channels,
@@ -119,6 +122,8 @@ pub struct Server {
     pub homes: Homes,
     /// The traffic per second.
     pub rates: Rates,
+    /// How long workers wait for a processor.
+    pub(crate) crowding: Crowding,
     /// The keys that are used most.
     pub hot_keys: HotKeys,
     /// The figures by prefix.
@@ -214,6 +219,7 @@ impl Server {
             snapshots: Snapshots::default(),
             functions: Functions::default(),
             rates: Rates::default(),
+            crowding: Crowding::default(),
             peak_bytes: AtomicU64::new(0),
             file_limit: process::file_limit(),
             links: Links::default(),
@@ -238,6 +244,12 @@ impl Server {
     /// Returns whether SWAPDB is being carried out.
     pub fn is_swapping(&self) -> bool {
         self.swap.is_running()
+    }
+
+    /// Makes batches larger or smaller, by how long workers have waited for a processor since the last call.
+    pub fn stretch_batches(&self, elapsed: Duration) {
+        let settings = self.store.settings();
+        settings.set_batch_stretch(next_stretch(settings.batch_stretch(), self.crowding.take_longest(), elapsed));
     }
 
     /// Returns the turns that are under way.

@@ -88,6 +88,7 @@ pub struct Worker {
 impl Worker {
     /// Serves arriving connections until the acceptor has ended, then lets the open ones finish.
     pub fn run(server: Arc<Server>, index: usize, arrivals: mpsc::Receiver<Arrival>, aside: Aside) -> io::Result<()> {
+        server.crowding.watch_this_thread();
         let runtime = Builder::new_current_thread()
             .enable_all()
             .event_interval(EVENT_INTERVAL)

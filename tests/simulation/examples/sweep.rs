@@ -5,7 +5,7 @@
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
 //! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `patterns`, `homes`, `warm`, `linked`, `snapshots`,
-//! `overtaking` or `pressed`.
+//! `overtaking`, `busy` or `pressed`.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
@@ -16,7 +16,7 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 12] = [
+const KINDS: [&str; 13] = [
     "calm",
     "stormy",
     "collections",
@@ -28,6 +28,7 @@ const KINDS: [&str; 12] = [
     "linked",
     "snapshots",
     "overtaking",
+    "busy",
     "pressed",
 ];
 
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
         "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },
         "overtaking" => WorldOptions { only, ..WorldOptions::with_overtaking(seed) },
+        "busy" => WorldOptions { only, ..WorldOptions::with_busy_feeds(seed) },
         "pressed" => WorldOptions { only, ..WorldOptions::with_pressure(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
     };

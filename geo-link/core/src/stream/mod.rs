@@ -40,5 +40,6 @@ pub use lack::Lack;
 pub use parcel::{Message, Parcel};
 pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions, Vouched};
 pub use row::SeenRow;
+pub use schedule::next_stretch;
 pub use sender::{Phase, Sender, SenderEvent};
 pub use sender_options::SenderOptions;

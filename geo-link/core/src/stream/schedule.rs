@@ -11,6 +11,9 @@
 //! A stream is *busy* while batches with many records follow closely. Records then do not postpone the heartbeat, and
 //! it is due every [`WATERMARKS_INTERVAL`]. So the batches in between need no new watermark.
 //!
+//! A batch costs every process on its way a wake-up. So while workers have to wait for a processor, busy streams
+//! [stretch](next_stretch) their `batch_delay`. That does not delay a client that waits for its writes.
+//!
 //! Heartbeats take most of the processor time of an idle node. So a stream is *idle* when the store has not changed for
 //! [`IDLE_AFTER`], and then uses `idle_heartbeat`. A record from another region ends that, too: the frontier, and
 //! clients that wait for regions, depend on the heartbeats of regions that do not write themselves.
@@ -21,9 +24,20 @@ use clock::Now;
 use node_store::Polled;
 
 use crate::{
-    limits::{BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER, WATERMARKS_INTERVAL},
+    limits::{
+        BATCH_STRETCH_MAX, BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER, SCARCE_WAIT_SHARE, STRETCHED_DELAY_MAX,
+        WATERMARKS_INTERVAL,
+    },
     stream::SenderOptions,
 };
+
+/// Returns the next factor for `batch_delay`, after a worker has `waited` for a processor for a part of the time that has
+/// `elapsed`. It falls slowly, since the stretch itself ends the waiting.
+pub fn next_stretch(stretch: u32, waited: Duration, elapsed: Duration) -> u32 {
+    let scarce = elapsed / SCARCE_WAIT_SHARE;
+    let next = if waited > scarce { 2 * stretch } else { stretch.saturating_sub(u32::from(waited <= scarce / 4)) };
+    next.clamp(1, BATCH_STRETCH_MAX)
+}
 
 /// The schedule of one feed; see the module documentation. All times are monotonic.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +45,8 @@ pub(crate) struct Schedule {
     heartbeat: Duration,
     idle_heartbeat: Duration,
     batch_delay: Duration,
+    /// The same while the stream is busy.
+    stretched_delay: Duration,
     /// When the feed is due to be polled.
     due: Duration,
     /// When a client last began to wait.
@@ -53,6 +69,7 @@ impl Schedule {
             heartbeat: options.heartbeat,
             idle_heartbeat: options.idle_heartbeat,
             batch_delay: options.batch_delay,
+            stretched_delay: options.batch_delay,
             awaited: None,
             due: start,
             polled: None,
@@ -97,16 +114,25 @@ impl Schedule {
         self.changed = now.monotonic;
     }
 
+    /// Sets the factor for `batch_delay` while the stream is busy.
+    pub(crate) fn stretch(&mut self, factor: u32) {
+        self.stretched_delay = (self.batch_delay * factor).min(STRETCHED_DELAY_MAX).max(self.batch_delay);
+    }
+
     /// Handles news in the log.
     pub(crate) fn handle_news(&mut self, now: Now) {
-        let earliest = self.polled.map_or(Duration::ZERO, |polled| polled + self.batch_delay);
+        self.poll_after(if self.is_busy { self.stretched_delay } else { self.batch_delay }, now);
+    }
+
+    fn poll_after(&mut self, delay: Duration, now: Now) {
+        let earliest = self.polled.map_or(Duration::ZERO, |polled| polled + delay);
         self.has_news = true;
         self.due = self.due.min(now.monotonic.max(earliest));
     }
 
     /// Handles a client that waits for the writes so far.
     pub(crate) fn handle_awaited(&mut self, now: Now) {
-        self.handle_news(now);
+        self.poll_after(self.batch_delay, now);
         if self.awaited.replace(now.monotonic).is_none_or(|before| before + self.batch_delay < now.monotonic) {
             self.due = self.due.min(now.monotonic);
         }
@@ -122,7 +148,7 @@ impl Schedule {
     /// Notes that polling the feed gave this many records, and this result.
     pub(crate) fn note_polled(&mut self, now: Now, polled: Polled, records: usize) {
         let before = self.polled.replace(now.monotonic);
-        let is_soon = before.is_some_and(|before| now.monotonic < before + self.batch_delay * BUSY_DELAYS);
+        let is_soon = before.is_some_and(|before| now.monotonic < before + self.stretched_delay * BUSY_DELAYS);
         let was_busy = std::mem::replace(&mut self.is_busy, is_soon && records >= BUSY_RECORDS);
         self.has_news = polled == Polled::More;
         if polled == Polled::Drained && (!was_busy || self.is_heartbeat_due(now)) {

@@ -11,7 +11,7 @@ use crate::{
     link::{fill, handle_sender_event},
     stream::{
         Ack, FrameKind, Inbox, Sender, SenderEvent, SenderOptions, SendingEnd, Source, Unpacker, Want, Welcome,
-        schedule::Schedule,
+        schedule::{Schedule, next_stretch},
     },
 };
 
@@ -70,6 +70,53 @@ fn first_waiting_client_gets_a_batch_at_once_and_later_ones_share_one() {
     schedule.note_polled(first, Polled::Drained, 0);
     schedule.handle_awaited(second);
     assert_eq!(schedule.due(), first.monotonic + options.batch_delay);
+}
+
+#[test]
+fn stretch_rises_quickly_while_workers_wait_and_falls_slowly() {
+    let mut stretch = 1;
+    let stretches = [0, 3, 20, 20, 20, 20, 3, 0, 0].map(|percent| {
+        stretch = next_stretch(stretch, percent * STEP, 100 * STEP);
+        stretch
+    });
+    assert_eq!(stretches, [1, 1, 2, 4, 8, 8, 8, 7, 6]);
+}
+
+#[test]
+fn stretch_delays_only_busy_streams_for_which_no_client_waits() {
+    for (records, is_awaited, expected) in [(BUSY_RECORDS, false, 20), (BUSY_RECORDS, true, 80), (1, false, 80)] {
+        let mut link = Link::new();
+        link.batches_in(IDLE_AFTER / 2);
+        link.store.settings().set_batch_stretch(4);
+        let mut step = || {
+            link.write(records);
+            if is_awaited {
+                link.end.sender.handle_awaited(link.now);
+            }
+            link.batches_in(STEP)
+        };
+        let batches: Vec<_> = (0..160).map(|_| step()).collect();
+        assert_eq!(batches[80..].iter().sum::<u64>(), expected, "{records} records, awaited: {is_awaited}");
+        link.batches_in(5 * STEP);
+        assert_eq!(link.unsent, []);
+    }
+}
+
+#[test]
+fn busy_link_does_not_lock_a_stripe_without_news() {
+    let link = Link::new();
+    let (store, at) = (&link.store, link.store.address(b"k"));
+    let mut feed = Want::Resume(SeenTable::new(SlotRange::ALL)).feed(store, origin(2)).unwrap();
+    while feed.poll(store, START, usize::MAX, |_| 1) == Polled::More {}
+    store.lock(store.stripe_of(at.slot)).write(at, b"k", b"v", None, START.wall).unwrap();
+    let (sent, keys) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        let _other = store.lock(1 - store.stripe_of(at.slot));
+        scope.spawn(|| {
+            feed.poll_records(store, START, usize::MAX, |it| sent.send(it.key().is_some()).map_or(0, |()| 1))
+        });
+        assert_eq!([(); 2].map(|()| keys.recv_timeout(Duration::from_secs(60))), [Ok(true), Ok(false)]);
+    });
 }
 
 struct Link {

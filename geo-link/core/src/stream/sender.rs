@@ -312,6 +312,11 @@ impl Sender {
         self.schedule.is_heartbeat_due(now)
     }
 
+    /// Returns whether the next batch may repeat the last watermark.
+    pub fn is_between_watermarks(&self, now: Now) -> bool {
+        self.is_busy() && !self.is_heartbeat_due(now)
+    }
+
     /// Returns how many bytes may still be pushed into the batch.
     pub fn room(&self) -> usize {
         self.pace.batch_bytes(self.options.batch_bytes).saturating_sub(self.body.bytes()).max(1)
@@ -433,6 +438,7 @@ impl Sender {
     /// Prepares the feed for a turn: sets which items the peer understands and, at intervals, lets the feed search for
     /// records of origins that no longer speak.
     pub fn prepare(&mut self, feed: &mut Feed, store: &Store, now: Now) {
+        self.schedule.stretch(store.settings().batch_stretch());
         feed.set_vocabulary(match self.version {
             ..PARTS_SINCE => Vocabulary::Records,
             PARTS_SINCE..DATABASES_SINCE => Vocabulary::Parts,

@@ -3,6 +3,20 @@
 /// Bytes of a cache line.
 pub(super) const LINE: usize = 64;
 
+/// A value that is written often, in cache lines of its own. Processors load lines in pairs.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub(crate) struct Apart<T>(pub(crate) T);
+
+impl<T> std::ops::Deref for Apart<T> {
+    type Target = T;
+
+    #[inline(always)]
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
 /// Begins to load the cache line of a value, and does not wait for it.
 #[inline(always)]
 pub(super) fn prefetch<T: Copy>(value: &T) {

@@ -18,6 +18,7 @@ use super::{
     records::{Sabotage, bit},
 };
 use crate::{
+    cpu::Apart,
     limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
     progress::Succession,
     ticks::{Ageing, UseClock},
@@ -125,10 +126,11 @@ pub struct Settings {
     /// How far the replicas of this node have followed; the frontier does not pass this time.
     frontier_limit: AtomicU64,
     exchanged: AtomicU64,
-    pub(super) used_bytes: AtomicUsize,
-    pub(super) tombstone_bytes: AtomicUsize,
+    batch_stretch: AtomicU32,
+    pub(super) used_bytes: Apart<AtomicUsize>,
+    pub(super) tombstone_bytes: Apart<AtomicUsize>,
     /// The parts of that which removed members and traces take.
-    pub(super) removal_bytes: AtomicUsize,
+    pub(super) removal_bytes: Apart<AtomicUsize>,
     pub(super) trace_bytes: AtomicUsize,
     /// How many slots may hold values that a flush has ended.
     pub(super) sweeping: AtomicUsize,
@@ -183,9 +185,10 @@ impl Default for Settings {
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
             exchanged: AtomicU64::new(0),
-            used_bytes: AtomicUsize::new(0),
-            tombstone_bytes: AtomicUsize::new(0),
-            removal_bytes: AtomicUsize::new(0),
+            batch_stretch: AtomicU32::new(1),
+            used_bytes: Apart::default(),
+            tombstone_bytes: Apart::default(),
+            removal_bytes: Apart::default(),
             trace_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
@@ -539,6 +542,16 @@ impl Settings {
     /// Returns whether another node is about to take slots over, so that batches of other regions have to wait.
     pub fn is_leaving(&self) -> bool {
         self.is_leaving.load(Relaxed)
+    }
+
+    /// Returns the factor by which busy feeds lengthen the time between their batches.
+    pub fn batch_stretch(&self) -> u32 {
+        self.batch_stretch.load(Relaxed)
+    }
+
+    /// Sets the [`batch_stretch`](Self::batch_stretch).
+    pub fn set_batch_stretch(&self, factor: u32) {
+        self.batch_stretch.store(factor, Relaxed);
     }
 
     /// Sets whether another node is about to take slots over.

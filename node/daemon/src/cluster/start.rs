@@ -167,12 +167,12 @@ async fn assemble(
     let config = &server.config.cluster;
     let bus = Bus::new(credentials.clone());
     let plane = Arc::new(ControlPlane::start(dir, server.config.node.disk_delay, founder.id, bus.clone()).await?);
-    let (store, clock, mark) = (server.store.clone(), server.clock.clone(), server.mark.clone());
-    let gateways = Arc::new(Gateways::new(founder.id, server.config.region.id, bus.clone(), clock.clone()));
+    let parts = (server.store.clone(), server.clock.clone(), server.mark.clone());
+    let gateways = Arc::new(Gateways::new(founder.id, server.config.region.id, bus.clone(), server.clock.clone()));
     let redial = meridian_node::server::links::Links::settings(server).reconnect_max;
     let links = server.links.streams().map(|streams| Links::new(&server.snapshots, streams, gateways.clone(), redial));
     let (replication, feeds) =
-        Replication::new(founder.id, store, clock, mark, bus.clone(), cluster.share_sequencer(), links);
+        Replication::new(founder.id, &server.config, parts, bus.clone(), cluster.share_sequencer(), links);
     if let Some(warm) = snapshot.as_ref().and_then(Found::warm) {
         replication.shared().expect_snapshot(warm);
     }

@@ -115,6 +115,8 @@ pub(crate) struct Make {
     pub(crate) accepts_loss: bool,
     /// A factor for the pauses of clients, the operator and faults.
     pub(crate) pace: u64,
+    /// Whether half of the batches to replicas repeat the last watermark.
+    pub(crate) is_busy: bool,
 }
 
 /// A simulated region.
@@ -231,6 +233,7 @@ impl Region {
         let mut random = Pcg64Mcg::seed_from_u64(seed);
         let (shards, replicas) = sizes[random.random_range(0..sizes.len())];
         let make = Make {
+            is_busy: false,
             id: RegionId::MIN,
             peers: Vec::new(),
             shards,

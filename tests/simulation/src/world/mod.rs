@@ -151,6 +151,8 @@ pub struct WorldOptions {
     pub has_snapshots: bool,
     /// Whether ordinary values count as large on links, so that other records overtake them.
     pub has_overtaking: bool,
+    /// Whether feeds to replicas save watermarks, as they do under load.
+    pub is_busy: bool,
     /// Whether the world has up to five regions, and always a shortage of memory: see `pressure`.
     pub is_pressed: bool,
     /// Whether the links of the first region use the previous version of the protocol.
@@ -191,6 +193,7 @@ impl WorldOptions {
             restarts_linked: false,
             has_snapshots: false,
             has_overtaking: false,
+            is_busy: false,
             is_pressed: false,
             has_older_peer: false,
             has_dying_region: false,
@@ -241,6 +244,11 @@ impl WorldOptions {
             _ => Self::with_overtaking(seed),
         };
         Self { has_homes: true, is_cramped: false, ..other }
+    }
+
+    /// As [`with_homes`](Self::with_homes), for a world whose feeds to replicas are busy.
+    pub const fn with_busy_feeds(seed: u64) -> Self {
+        Self { is_busy: true, ..Self::with_homes(seed) }
     }
 
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.
@@ -476,6 +484,7 @@ impl World {
             .then(|| if options.is_strained { 0 } else { (options.seed / 3 % u64::from(count)) as usize });
         let single = if options.has_warm_restarts { Some(0) } else { single };
         let make = |random: &mut Pcg64Mcg, (place, id): (usize, &RegionId)| Make {
+            is_busy: options.is_busy,
             id: *id,
             peers: ids.iter().copied().filter(|other| other != id && Some(*other) != late).collect(),
             shards: match options.shape {

@@ -24,6 +24,8 @@ const SEEDS_WITH_FIELDS: u64 = 16;
 const SEEDS_WITH_PATTERNS: u64 = 16;
 /// How many worlds with homes one run has.
 const SEEDS_WITH_HOMES: u64 = 28;
+/// How many worlds with busy feeds one run has.
+const SEEDS_WITH_BUSY_FEEDS: u64 = 16;
 /// How many worlds with overtaking one run has.
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
@@ -35,6 +37,7 @@ const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../../seeds/worlds.txt");
 const ONCE_FAILED_WITH_OVERTAKING: &str = include_str!("../../../seeds/overtaking.txt");
+const ONCE_FAILED_BUSY: &str = include_str!("../../../seeds/busy.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
@@ -107,6 +110,13 @@ fn regions_keep_their_promises_with_overtaking() {
     for options in
         Seeds::choose(ONCE_FAILED_WITH_OVERTAKING, SEEDS_WITH_OVERTAKING).all().map(WorldOptions::with_overtaking)
     {
+        World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+    }
+}
+
+#[test]
+fn regions_keep_their_promises_with_busy_feeds() {
+    for options in Seeds::choose(ONCE_FAILED_BUSY, SEEDS_WITH_BUSY_FEEDS).all().map(WorldOptions::with_busy_feeds) {
         World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
     }
 }
@@ -278,6 +288,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, is_busy: true, .. } => (seed, "with_busy_feeds"),
         WorldOptions { seed, has_homes: true, .. } => (seed, "with_homes"),
         WorldOptions { seed, has_patterns: true, .. } => (seed, "with_patterns"),
         WorldOptions { seed, is_pressed: true, .. } => (seed, "under_pressure"),

@@ -109,6 +109,23 @@ impl Outflow {
         (polled, watermark.filter(|_| polled == Polled::Drained).map(settled))
     }
 
+    /// As [`fill`](Self::fill), but a replica gets the last watermark again. A new one costs both ends a visit to every
+    /// stripe. Only for a busy feed, which soon fills a batch of the other kind.
+    pub fn fill_between_watermarks(
+        &mut self,
+        feed: &mut Feed,
+        store: &Store,
+        now: Now,
+        room: usize,
+        mut emit: impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> (Polled, Option<Settled>) {
+        let is_busy = self.target.purpose == Purpose::Follow && !feed.is_quiet(store);
+        match is_busy.then(|| feed.poll_records(store, now, room, &mut emit)) {
+            None | Some(Polled::Idle) => self.fill(feed, store, now, room, emit),
+            Some(polled) => (polled, None),
+        }
+    }
+
     /// Notes that all filled items have left, in batches up to this number.
     pub fn handle_sent(&mut self, batch: u64) {
         let unsent = self.scans.iter_mut().rev().take_while(|(sent, ..)| sent.is_none());

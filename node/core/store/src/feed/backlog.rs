@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::{Feed, Scope, lane::Lane};
 use crate::{
+    atomics::Relaxed,
     limits::STRIPES_MAX,
     memory::{Item, LogPosition},
     node::Store,
@@ -24,6 +25,19 @@ impl Feed {
             keys.extend(items.filter(|item| self.scope.contains(item.stamp().origin)).filter_map(Item::address));
         }
         keys.chunks(PREFETCHED_KEYS).filter(|keys| store.gains_by_prefetch(keys)).for_each(|keys| store.prefetch(keys));
+    }
+
+    /// Returns the stripes that have no record to send, with one bit for each. It locks none.
+    pub(super) fn quiet_stripes(&self, store: &Store) -> u64 {
+        self.lanes.iter().zip(&store.appended).rfold(0, |quiet, (lane, appended)| {
+            let has_read_all = lane.position.distance(LogPosition::default()) >= appended.load(Relaxed);
+            quiet << 1 | u64::from(has_read_all && lane.only_tails() && lane.asked.is_empty())
+        })
+    }
+
+    /// Returns whether no stripe has a record to send.
+    pub fn is_quiet(&self, store: &Store) -> bool {
+        self.quiet_stripes(store).count_ones() as usize == self.lanes.len()
     }
 
     /// Returns how many slots still wait for a scan.

@@ -103,11 +103,12 @@ impl Lane {
 
     /// Returns whether the consumer has everything of the stripe, except what it has asked for.
     pub(super) fn has_sent_all(&self, stripe: &Stripe) -> bool {
-        self.position >= stripe.log.end()
-            && self.scan.is_none()
-            && self.waiting.is_empty()
-            && self.jobs.is_empty()
-            && self.flushes == stripe.flushes.version()
+        self.position >= stripe.log.end() && self.only_tails() && self.flushes == stripe.flushes.version()
+    }
+
+    /// Returns whether no scan and no job is left.
+    pub(super) fn only_tails(&self) -> bool {
+        self.scan.is_none() && self.waiting.is_empty() && self.jobs.is_empty()
     }
 
     /// Sends the flushes that the consumer was not told yet.

@@ -164,12 +164,13 @@ impl Feed {
         let (settings, region) = (store.settings(), context.other_region());
         settings.without_collections.note(region, self.vocabulary < Vocabulary::Collections, now.wall);
         settings.without_remainders.note(region, self.vocabulary < Vocabulary::All, now.wall);
-        let visited =
-            context.slots.filter(|_| walk == Walk::Records).map_or(u64::MAX, |slots| store.stripes_with(slots));
+        let (mut idle, mut is_level, mut looks, needs_rounds) = (0, walk == Walk::Records, 0, self.needs_rounds(now));
+        let mut visited = u64::MAX;
         if walk == Walk::Records {
+            let quiet = if needs_rounds || !self.spans.are_sent(store) { 0 } else { self.quiet_stripes(store) };
+            visited = context.slots.map_or(u64::MAX, |slots| store.stripes_with(slots)) & !quiet;
             self.prefetch(store, visited);
         }
-        let (mut idle, mut is_level, mut looks, needs_rounds) = (0, walk == Walk::Records, 0, self.needs_rounds(now));
         let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));
         while idle < self.lanes.len() {
             if visited >> self.turn & 1 == 0 {

@@ -40,6 +40,12 @@ pub(super) struct Spans {
 }
 
 impl Spans {
+    /// Returns whether the last whole poll has covered all of them. Otherwise one may still be writing to a stripe whose
+    /// log looks unchanged.
+    pub(super) fn are_sent(&self, store: &Store) -> bool {
+        self.sent == store.spans()
+    }
+
     pub(super) fn always() -> Self {
         Self { is_always: true, ..Self::default() }
     }

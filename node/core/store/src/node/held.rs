@@ -8,10 +8,7 @@
 
 use std::{
     hint,
-    sync::atomic::{
-        AtomicU64,
-        Ordering::{Acquire, Release},
-    },
+    sync::atomic::Ordering::{Acquire, Release},
     thread,
 };
 
@@ -40,15 +37,10 @@ struct Held<'s> {
     began: LogPosition,
 }
 
-/// The number of changes that span several slots. It has a cache line to itself, since all workers write it.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-pub(super) struct SpanCount(AtomicU64);
-
 impl Store {
     /// Returns how many changes have written to several slots. Each is counted while all its stripes are locked.
     pub(crate) fn spans(&self) -> u64 {
-        self.spans.0.load(Acquire)
+        self.spans.load(Acquire)
     }
 }
 
@@ -124,7 +116,7 @@ impl Drop for HeldStripes<'_> {
         let items = changed.flat_map(|Held { stripe, began, .. }| stripe.log.items(*began..stripe.log.end()));
         let mut slots = items.filter_map(|(_, item)| Some(item.address()?.slot));
         if slots.next().is_some_and(|first| slots.any(|slot| slot != first)) {
-            self.store.spans.0.fetch_add(1, Release);
+            self.store.spans.fetch_add(1, Release);
         }
     }
 }

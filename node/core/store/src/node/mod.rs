@@ -39,7 +39,7 @@ pub(crate) use self::{held::HeldStripes, prefetch::prefetch_in};
 use super::{
     events::Events,
     eviction::Order,
-    memory::{Census, Counters, LogPosition},
+    memory::{Census, Counters},
     progress::{Claim, Matrix},
     records::{Address, KeyHash, Ledger, Prefixes, Reach, Rule, bit},
     settings::Settings,
@@ -47,7 +47,7 @@ use super::{
     tracking::{Listener, Listening},
     waiters::Waiters,
 };
-use crate::{limits::STRIPES_MAX, prefix_map::PrefixMap};
+use crate::{cpu::Apart, limits::STRIPES_MAX, prefix_map::PrefixMap};
 
 /// Options for building a store.
 #[derive(Clone, Debug)]
@@ -69,6 +69,8 @@ pub struct StoreOptions {
 /// All slots of a node, in stripes. See the module documentation.
 pub struct Store {
     stripes: Box<[StripeLock]>,
+    /// The length of the log of each stripe.
+    pub(super) appended: Vec<Arc<Apart<AtomicU64>>>,
     /// Slots per stripe, as a power of two.
     shift: u32,
     hasher: FixedState,
@@ -99,9 +101,9 @@ pub struct Store {
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
     /// See [`Store::spans`].
-    spans: held::SpanCount,
+    spans: Apart<AtomicU64>,
     /// The stripe at which eviction continues.
-    evict_hand: AtomicUsize,
+    evict_hand: Apart<AtomicUsize>,
     wake: RwLock<Vec<Box<dyn Fn() + Send + Sync>>>,
 }
 
@@ -171,14 +173,13 @@ impl Store {
             let hlc = Hlc::new(options.origin, options.start);
             Stripe::new(slots, hlc, options.log_records / options.stripes, shared.clone())
         };
-        let stripes = (0..options.stripes as u16)
-            .map(|index| StripeLock(Mutex::new(stripe(index)), Default::default()))
-            .collect();
+        let stripes: Vec<_> = (0..options.stripes as u16).map(stripe).collect();
         let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
         let Shared { hasher, settings, ledger, order, listening, events, waiters } = shared;
         settings.set_peers(matrix.peers());
         Self {
-            stripes,
+            appended: stripes.iter().map(|stripe| stripe.appended.clone()).collect(),
+            stripes: stripes.into_iter().map(|stripe| StripeLock(Mutex::new(stripe), Default::default())).collect(),
             shift: width.trailing_zeros(),
             hasher,
             settings,
@@ -197,8 +198,8 @@ impl Store {
             owed: Mutex::default(),
             stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
-            spans: held::SpanCount::default(),
-            evict_hand: AtomicUsize::new(0),
+            spans: Apart::default(),
+            evict_hand: Apart::default(),
             wake: RwLock::default(),
         }
     }
@@ -508,8 +509,7 @@ impl Store {
 
     /// Returns a number that grows with each item of the log, and with each change of the speakers.
     pub fn changes(&self) -> u64 {
-        let appended = (0..self.stripes()).map(|index| self.lock(index).log.end().distance(LogPosition::default()));
-        appended.sum::<u64>() + self.matrix().changes()
+        self.appended.iter().map(|length| length.load(Relaxed)).sum::<u64>() + self.matrix().changes()
     }
 
     /// Returns how many changes the log has recorded since the start.

@@ -79,6 +79,8 @@ pub(super) use self::{
     whole::{Kept, Source, Whole, WholeEnd},
 };
 use super::{
+    atomics::AtomicU64,
+    cpu::Apart,
     events::Events,
     eviction::{Access, Evictor, Order, PastUse, access},
     fills::Fills,
@@ -134,6 +136,8 @@ pub struct Stripe {
     pub(super) log: Log,
     /// The position in the log after the last item that this region has stamped.
     pub(super) own_end: LogPosition,
+    /// The length of the log, for feeds that do not hold the stripe.
+    pub(super) appended: Arc<Apart<AtomicU64>>,
     slots: SlotRange,
     pub(super) tables: Box<[SlotTable]>,
     pub(super) heap: Heap,
@@ -146,7 +150,7 @@ pub struct Stripe {
     /// The slots that were dropped since the current origin began to stamp here.
     dropped: SlotSet,
     /// A time under all stamps of the current origin.
-    birth: Time,
+    pub(super) birth: Time,
     /// The latest forgotten record whose key had the same hash as that of a collection.
     collided: Stamp,
     /// The frontier up to which the region that was added last counts as new.
@@ -233,6 +237,7 @@ impl Stripe {
             has_news: false,
             has_own_news: false,
             own_end: LogPosition::default(),
+            appended: Arc::default(),
             joint: Joint::Off,
             table_bytes: 0,
             published_bytes: 0,
@@ -551,6 +556,7 @@ impl Stripe {
     #[inline]
     pub(super) fn append(&mut self, item: Item) {
         self.log.append(item);
+        self.appended.store(self.log.end().distance(LogPosition::default()), Relaxed);
         self.has_news = true;
         if item.stamp().origin.region() == self.hlc.origin().region() {
             (self.has_own_news, self.own_end) = (true, self.log.end());

@@ -25,6 +25,7 @@ use std::{
 
 use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
+use config::NodeConfig;
 use node_cluster::{
     Assignment, Held, InboundStream, NodeId, Opening, Outdated, Purpose, Refilling, Saved, Sequencer, Transfers, Warm,
     feeds::{Change, FeedHost, Inflow, Target},
@@ -68,6 +69,7 @@ pub struct Shared {
     returned: Notify,
     /// The streams to and from other regions, if there are other regions.
     links: Option<Links>,
+    intervals: source::Intervals,
 }
 
 impl fmt::Debug for Shared {
@@ -170,9 +172,8 @@ impl Replication {
     /// Creates the replication of a node without an assignment.
     pub fn new(
         me: NodeId,
-        store: Arc<Store>,
-        clock: Arc<OsClock>,
-        mark: Arc<Mark>,
+        config: &NodeConfig,
+        (store, clock, mark): (Arc<Store>, Arc<OsClock>, Arc<Mark>),
         bus: Bus,
         sequencer: Arc<Mutex<Sequencer>>,
         links: Option<Links>,
@@ -194,6 +195,7 @@ impl Replication {
             news,
             returned: Notify::new(),
             links,
+            intervals: source::Intervals::of(config),
         });
         let (assigned, assignments) = watch::channel(Assignment::Idle);
         let (arrived, arrivals) = mpsc::channel(FEEDS_WAITING);

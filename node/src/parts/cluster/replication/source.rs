@@ -7,15 +7,16 @@ use std::{collections::VecDeque, io, time::Duration};
 
 use bus::BusStream;
 use clock::{Now, Origin};
+use config::NodeConfig;
 use geo_link::ends::{
     Dialler, Disconnect, Local, {self},
 };
 use geo_link_core::{
-    limits::SMALL_FRAME_BYTES_MAX,
+    limits::{SMALL_FRAME_BYTES_MAX, STRETCHED_DELAY_MAX},
     stream::{Packed, Phase, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
-use node_cluster::{Epoch, Opening, Settled, feeds::Outflow};
-use node_store::{Claim, Feed};
+use node_cluster::{Epoch, Opening, Purpose, Settled, feeds::Outflow};
+use node_store::{Claim, Feed, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::{Followers, Shared, Target};
@@ -48,10 +49,30 @@ impl Shared {
     }
 }
 
+/// The intervals of links, as far as feeds inside a region can afford them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Intervals {
+    batch_delay: Duration,
+    idle_heartbeat: Duration,
+}
+
+impl Intervals {
+    pub(super) fn of(NodeConfig { gateway, cluster, .. }: &NodeConfig) -> Self {
+        // A replica counts as away after either time without an answer.
+        let silence_max = cluster.lease.min(cluster.min_replicas_max_lag);
+        Self {
+            batch_delay: gateway.batch_delay.min(STRETCHED_DELAY_MAX),
+            idle_heartbeat: gateway.idle_heartbeat.min(silence_max / 2),
+        }
+    }
+}
+
 fn options(shared: &Shared) -> SenderOptions {
     let origin = shared.store.origin();
     let birth = shared.store.matrix().birth(origin);
     SenderOptions {
+        batch_delay: shared.intervals.batch_delay,
+        idle_heartbeat: shared.intervals.idle_heartbeat,
         reconnect_max: FEED_RECONNECT_MAX,
         timeout: FEED_SILENCE_MAX,
         // Within a region, processor time is scarcer than bandwidth.
@@ -201,7 +222,13 @@ impl Source for Feeding<'_> {
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
         let store = &self.shared.store;
         sender.prepare(feed, store, now);
-        let (polled, settled) = self.outflow.fill(feed, store, now, sender.room(), |item| sender.push(item));
+        let fill = if sender.is_between_watermarks(now) { Outflow::fill_between_watermarks } else { Outflow::fill };
+        let (room, position) = (sender.room(), feed.position());
+        let (polled, settled) =
+            fill(&mut self.outflow, feed, store, now, room, |item: &FeedItem<'_>| sender.push(item));
+        if feed.position() != position || self.outflow.target.purpose != Purpose::Follow {
+            sender.note_change(now);
+        }
         sender.fed(now, polled);
         self.watermark = settled;
     }
