@@ -54,11 +54,9 @@ impl Context<'_> {
         Some(self.consumer.region()).filter(|region| *region != self.own)
     }
 
-    /// Returns the watermark of a stripe, as far as it may be promised to the consumer.
-    pub(super) fn promise(&self, stripe: &mut Stripe) -> Time {
-        let watermark = stripe.watermark(self.now.wall);
-        let limit = || self.promise_limit.min(stripe.settings.succession.limit(self.now));
-        if self.other_region().is_some() { watermark.min(limit()) } else { watermark }
+    /// Returns the latest watermark of this region that the consumer may get.
+    pub(super) fn promised_max(&self, stripe: &Stripe) -> Time {
+        self.other_region().map_or(Time::MAX, |_| self.promise_limit.min(stripe.settings.succession.limit(self.now)))
     }
 
     /// Returns whether the consumer gets all fills: it is a replica, or the slots move to it.

@@ -172,12 +172,16 @@ impl Scan {
         // Nothing is claimed as seen of the consumer's own region. That region may have begun a new incarnation, and a
         // node that learns of it later must still find the records that it lacks.
         let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
-        let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then_some(time));
-        let own = stripe.hlc.origin();
+        // Succession: this node resigns, its predecessor returns a late watermark, and its successor has not got that.
+        let (own, promised) = (stripe.hlc.origin(), context.promised_max(stripe));
+        let passed_on = promised.max(stripe.birth).max(stripe.table(slot).latest());
+        let limited =
+            |origin: Origin, time: Time| if origin.region() == own.region() { time.min(passed_on) } else { time };
+        let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then(|| limited(origin, time)));
         if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
             // In a slot that this node does not own, a replica may still hold records from before this origin gave the
             // slot away.
-            seen.advance(own, context.promise(stripe));
+            seen.advance(own, stripe.watermark(context.now.wall).min(promised));
         }
         // For a silent origin, records heard ahead of its last watermark count as well: they may already be forgotten
         // here.

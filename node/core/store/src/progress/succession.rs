@@ -4,6 +4,7 @@
 //!
 //! - A primary promises other regions no time beyond the end of its lease, and none beyond the moment at which another
 //!   node begins to take slots over. A successor that lacks some of its writes begins `max_drift` after the lease.
+//!   The limit also holds for the watermarks of predecessors that it passes on.
 //! - A node stamps above every watermark of its own region that it has got. A planned successor has got one from after
 //!   that moment.
 //!

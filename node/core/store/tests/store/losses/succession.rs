@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clock::Time;
-use node_protocol::slot::Slot;
+use node_protocol::slot::{Slot, SlotRange};
 use node_store::Store;
 
 use super::{Link, copies::move_slot, node, replica_of, run, send_all, settle};
@@ -28,6 +28,16 @@ fn only_replicas_get_watermarks_beyond_the_lease() {
     assert_eq!([seen_at(500), seen_at(5_000)], [[500, 500], [1_000, 5_000]]);
     us.settings().succession.promise_until(at_ms(7_000).monotonic);
     assert_eq!(seen_at(6_000), [6_000, 6_000]);
+}
+
+#[test]
+fn primary_that_has_resigned_passes_on_no_later_watermark_of_its_predecessor() {
+    let (former, us, eu) = (node(1, 2, 100), node(1, 2, 100), node(2, 2, 100));
+    us.begin_incarnation(origin(1, 1), at_ms(500).wall, at_ms(500).wall);
+    us.settings().succession.promise_until(at_ms(1_000).monotonic);
+    us.lock(us.stripe_of(Slot::of(KEY))).advance_seen(&SlotRange::ALL, former.origin(), at_ms(1_200).wall);
+    send_all(&us, &eu, 2_000);
+    assert_eq!(watermark_at(&eu, &former).unix_ms(), at_ms(1_000).wall.unix_ms());
 }
 
 /// Returns the first stamps of a promoted replica and of a new owner, whose clocks show 1 s while that of their
