@@ -224,7 +224,7 @@ impl Sequencer {
         let still_moves = self.map.moving(current.first).is_some_and(|moving| moving.since == current.moving.since);
         let is_held_too_long = || {
             let held = current.hold.as_ref().map(|(_, began)| now.saturating_sub(*began));
-            held.is_some_and(|held| held > self.giving.budget)
+            held.is_some_and(|held| held >= self.giving.budget)
         };
         match &current.stage {
             Stage::Void { declined, until } if now >= *until || self.prepared(current.first) != current.prepared => {

@@ -120,14 +120,14 @@ impl Owner {
             let next = self.coming.keys().next().copied();
             let next =
                 next.into_iter().chain(self.sequencer.poll_timeout()).min().expect("the sequencer waits for something");
-            // A hold is too long only after its budget has passed.
-            self.now = next.max(self.now + Duration::from_micros(1));
+            self.now = next.max(self.now);
             assert!(self.now < began + PATIENCE, "the slot never moves; it was held for {:?}", self.held);
             while let Some(entry) = self.coming.first_entry().filter(|entry| *entry.key() <= self.now) {
                 let moment = entry.remove();
                 self.acknowledge(moment);
             }
             self.call(Sequencer::handle_change);
+            assert!(self.sequencer.poll_timeout().is_none_or(|due| due > self.now), "a deadline has had no effect");
         }
         self.now - began
     }
@@ -140,6 +140,6 @@ fn slots_move_to_a_target_that_takes_hundreds_of_milliseconds_to_answer() {
         owner.until_moved();
         let longest = owner.held.iter().max().copied().expect("the slot was held");
         assert!(longest >= late && longest <= 2 * late.max(HOLD_BUDGET), "{late:?}: held for {longest:?}");
-        assert!(longest <= HOLD_BUDGET_MAX + Duration::from_micros(1));
+        assert!(longest <= HOLD_BUDGET_MAX);
     }
 }
