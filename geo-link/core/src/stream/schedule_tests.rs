@@ -146,7 +146,8 @@ impl Link {
     }
 
     fn write(&mut self, keys: usize) {
-        for key in (0..keys).map(|key| key.to_string().into_bytes()) {
+        // A write that is overwritten would never be sent.
+        for key in (self.unsent.len()..).take(keys).map(|key| key.to_string().into_bytes()) {
             let at = self.store.address(&key);
             let mut stripe = self.store.lock(self.store.stripe_of(at.slot));
             self.unsent.push(stripe.write(at, &key, b"v", None, self.now.wall).unwrap());
