@@ -25,7 +25,7 @@
 //! holds: the scan notes which keys it has to send, and then sends these and the ones that have changed meanwhile. If
 //! that is more than [`RUN_KEYS_MAX`] keys or [`RUN_BYTES_MAX`], the slot is sent in pieces, with the tail in between.
 
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
@@ -198,7 +198,7 @@ impl Scan {
         let is_third = |origin: Origin| ![context.own, context.consumer.region()].contains(&origin.region());
         let is_level = |origin| is_third(origin) && reached.listed(origin).is_some_and(|time| time > Time::ZERO);
         let counts = |origin: &Origin| is_behind(*origin) || context.matrix.speaks(*origin, slot) && !is_level(*origin);
-        let low = origins.filter(counts).map(|origin| lacks_after(origin, &since, &reached, context)).min();
+        let low = origins.filter(counts).map(lacks_after(&since, &reached, context)).min();
         let low = low.unwrap_or(Time::ZERO);
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
             Stage::Beginning { is_run: true }
@@ -326,16 +326,21 @@ impl Scan {
 ///
 /// An origin may have begun and ended during a cut. By succession its stamps lie above the watermarks of its
 /// predecessors, so that is no reason to send a slot whole.
-fn lacks_after(origin: Origin, since: &Seen, reached: &Seen, context: &Context<'_>) -> Time {
-    let (seen, is_real) = (since.at(origin), |origin: Origin| origin.incarnation() != Incarnation::UNBORN);
-    if seen > since.base() || !is_real(origin) || context.other_region().is_none() {
-        return seen;
+fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(Origin) -> Time {
+    let is_real = |origin: Origin| origin.incarnation() != Incarnation::UNBORN;
+    // Sorted once: a region that restarts often has hundreds of origins.
+    let watermarks = LazyCell::new(move || {
+        let heard = since.iter().filter(|&(origin, time)| is_real(origin) && context.matrix.birth(origin) < time);
+        heard.map(|(origin, time)| (origin.region(), time)).collect::<BTreeSet<_>>()
+    });
+    move |origin| {
+        let (seen, region) = (since.at(origin), origin.region());
+        if seen > since.base() || !is_real(origin) || context.other_region().is_none() {
+            return seen;
+        }
+        let latest = watermarks.range((region, Time::ZERO)..(region, reached.at(origin))).next_back();
+        latest.map_or(seen, |(_, time)| seen.max(*time))
     }
-    let is_predecessor = |&(other, time): &(Origin, Time)| {
-        other.region() == origin.region() && is_real(other) && context.matrix.birth(other) < time
-    };
-    let watermarks = since.iter().filter(is_predecessor).map(|(_, time)| time);
-    watermarks.filter(|time| *time < reached.at(origin)).fold(seen, Time::max)
 }
 
 fn tell_traces(
