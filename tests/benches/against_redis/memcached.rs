@@ -1,8 +1,8 @@
 //! `GET` and `SET` beside memcached with one thread, which gets the same keys and values in its text protocol.
 
-use std::{io::ErrorKind, net::TcpStream, path::Path, process::Command};
+use std::{net::TcpStream, path::Path, process::Command};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use meridian_tests::until;
 
 use crate::{
@@ -19,10 +19,7 @@ const SET: Request = Request("set key:# 0 0 100 CRLF VALUE CRLF", 1);
 const PIPELINES: [(u64, u64); 2] = [(1, 100_000), (16, 1_000_000)];
 
 pub(crate) fn compare(programs: &Programs, rounds: usize) -> Result<()> {
-    if Command::new(PROGRAM).arg("--version").output().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-        println!("SKIPPED: {PROGRAM} is not installed");
-        return Ok(());
-    }
+    Command::new(PROGRAM).arg("--version").output().context("cannot run memcached; install it")?;
     let peer = [Server::spawn(Path::new(PROGRAM), &ARGUMENTS)?];
     until("memcached is up", || Ok(Some(TcpStream::connect(("127.0.0.1", peer[0].port))?)))?;
     fill(&peer, (SET, KEYS))?;
