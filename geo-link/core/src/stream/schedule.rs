@@ -12,7 +12,7 @@
 //! it is due every [`WATERMARKS_INTERVAL`]. So the batches in between need no new watermark.
 //!
 //! A batch costs every process on its way a wake-up. So while workers have to wait for a processor, busy streams
-//! [stretch](next_stretch) their `batch_delay`. That does not delay a client that waits for its writes.
+//! [stretch](next_stretch) their `batch_delay`. That does not delay `WAIT`, or writes to a home.
 //!
 //! Heartbeats take most of the processor time of an idle node. So a stream is *idle* when the store has not changed for
 //! [`IDLE_AFTER`], and then uses `idle_heartbeat`. A record from another region ends that, too: the frontier, and
