@@ -1,6 +1,6 @@
 //! Import and export harm no server, and their exit code is 0 only if the target has everything.
 
-use std::{fs, io::Write as _, path::Path};
+use std::{fs, io::Write as _, iter, path::Path, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -198,12 +198,17 @@ fn file_is_counted_by_what_the_target_holds() {
     let (folder, large) = (TempDir::new().unwrap(), Server::start(options()));
     let small = Server::start(options().toml("[memory]\nmaxmemory = '1MiB'\nmaxmemory_policy = 'allkeys-lru'"));
     let path = write_file(folder.path(), 3_000);
+    // The target goes on evicting after the import, so its misses are counted, and not its keys.
+    let mut listener = Client::at(small.address());
+    listener.run("CONFIG SET notify-keyspace-events Em");
+    let mut misses = listener.0.as_pubsub();
+    misses.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    misses.subscribe("__keyevent@0__:keymiss").unwrap();
     let mut import = Run::start(&format!("import {path} --to {}", small.address()));
-    let said = import.until_it_says("incomplete: copied ");
+    let missed = iter::repeat_with(|| misses.get_message().unwrap().get_payload::<u32>().unwrap());
+    let held = 3_000 - missed.take_while(|key| *key != 3_000).count();
+    import.until_it_says(&format!("incomplete: copied {held} of 3,001 keys; 1 had expired"));
     import.ends_with(1);
-    assert!(
-        said.contains(&format!("copied {} of 3,001 keys; 1 had", Client::at(small.address()).ask::<u32>("DBSIZE")))
-    );
     let command = format!("import {path} --to {}", large.address());
     Run::start(&command).until_it_says("done: copied 3,000 of 3,001 keys; 1 had expired");
     let mut again = Run::start(&format!("{command} --overwrite"));
