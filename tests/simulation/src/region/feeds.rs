@@ -186,8 +186,7 @@ impl Region {
             }
             let emit = |item: &FeedItem<'_>| parcels.push_mut(Parcel::of(item)).bytes();
             let is_between = self.make.is_busy && self.random.random_ratio(1, 2);
-            let fill = if is_between { Outflow::fill_between_watermarks } else { Outflow::fill };
-            let (_, settled) = fill(&mut source.outflow, feed, store, clock.at(self.now), room, emit);
+            let (_, settled) = source.outflow.fill(feed, store, clock.at(self.now), room, is_between, emit);
             Frame::Batch { parcels, saw: Outflow::report(store), settled }
         });
         self.send_and_pump(index, target, connection, frame);

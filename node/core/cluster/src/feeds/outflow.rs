@@ -80,14 +80,25 @@ impl Outflow {
 
     /// Fills a batch of about `room` bytes. If that drains the feed, also returns what the other end has once it has
     /// acknowledged the batch.
+    ///
+    /// A new watermark costs both ends a visit to every stripe. So if the caller `is_between_watermarks`, and will soon
+    /// fill another batch, a replica gets the last one again after its records.
     pub fn fill(
         &mut self,
         feed: &mut Feed,
         store: &Store,
         now: Now,
         room: usize,
+        is_between_watermarks: bool,
         mut emit: impl FnMut(&FeedItem<'_>) -> usize,
     ) -> (Polled, Option<Settled>) {
+        if is_between_watermarks
+            && self.target.purpose == Purpose::Follow
+            && !feed.is_quiet(store)
+            && let polled @ (Polled::More | Polled::Drained) = feed.poll_records(store, now, room, &mut emit)
+        {
+            return (polled, None);
+        }
         let (own, returns, mut watermark) = (store.origin(), self.target.purpose == Purpose::Return, None);
         let polled = feed.poll(store, now, room, |item| {
             match item {
@@ -107,23 +118,6 @@ impl Outflow {
         }
         let settled = |until| Settled { until, offset: feed.position(), as_of: now.monotonic };
         (polled, watermark.filter(|_| polled == Polled::Drained).map(settled))
-    }
-
-    /// As [`fill`](Self::fill), but a replica gets the last watermark again. A new one costs both ends a visit to every
-    /// stripe. Only for a busy feed, which soon fills a batch of the other kind.
-    pub fn fill_between_watermarks(
-        &mut self,
-        feed: &mut Feed,
-        store: &Store,
-        now: Now,
-        room: usize,
-        mut emit: impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> (Polled, Option<Settled>) {
-        let is_busy = self.target.purpose == Purpose::Follow && !feed.is_quiet(store);
-        match is_busy.then(|| feed.poll_records(store, now, room, &mut emit)) {
-            None | Some(Polled::Idle) => self.fill(feed, store, now, room, emit),
-            Some(polled) => (polled, None),
-        }
     }
 
     /// Notes that all filled items have left, in batches up to this number.
@@ -177,7 +171,7 @@ mod tests {
         assert_eq!(feed.slots_waiting(), usize::from(SLOTS));
         let scanned = [1, 2].map(|batch| {
             let mut slots = 0;
-            outflow.fill(&mut feed, &store, now, 100, |item| {
+            outflow.fill(&mut feed, &store, now, 100, false, |item| {
                 slots += usize::from(matches!(item, FeedItem::SlotEnd { .. }));
                 1
             });

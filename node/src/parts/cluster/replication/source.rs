@@ -222,10 +222,9 @@ impl Source for Feeding<'_> {
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
         let store = &self.shared.store;
         sender.prepare(feed, store, now);
-        let fill = if sender.is_between_watermarks(now) { Outflow::fill_between_watermarks } else { Outflow::fill };
-        let (room, position) = (sender.room(), feed.position());
+        let (room, position, is_between) = (sender.room(), feed.position(), sender.is_between_watermarks(now));
         let (polled, settled) =
-            fill(&mut self.outflow, feed, store, now, room, |item: &FeedItem<'_>| sender.push(item));
+            self.outflow.fill(feed, store, now, room, is_between, |item: &FeedItem<'_>| sender.push(item));
         if feed.position() != position || self.outflow.target.purpose != Purpose::Follow {
             sender.note_change(now);
         }
