@@ -31,8 +31,6 @@ pub struct Follower {
     pub as_of: Duration,
     /// When it last connected or acknowledged something, in monotonic time.
     pub heard: Duration,
-    /// While it has failed by the map: when it was last heard before that.
-    pub heard_before_failure: Option<Duration>,
 }
 
 /// The end of a batch that ended in a watermark: what a follower has once it has acknowledged the batch.
@@ -48,12 +46,17 @@ pub struct Settled {
 
 /// The followers of a primary; see the module documentation.
 #[derive(Clone, Debug, Default)]
-pub struct Followers(BTreeMap<NodeId, Follower>);
+pub struct Followers {
+    nodes: BTreeMap<NodeId, Follower>,
+    /// The nodes that have failed by the map, and when each was last heard before that. A failed primary becomes a
+    /// follower only later.
+    failed: BTreeMap<NodeId, Duration>,
+}
 
 impl Followers {
     /// Adds a replica, connected or not, or the target of a move that began at `since`.
     pub fn expect(&mut self, node: NodeId, since: Epoch) {
-        let follower = self.0.entry(node).or_default();
+        let follower = self.nodes.entry(node).or_default();
         if follower.since != since {
             *follower = Follower { since, ..Follower::default() };
         }
@@ -61,17 +64,17 @@ impl Followers {
 
     /// Removes a follower.
     pub fn remove(&mut self, node: NodeId) {
-        self.0.remove(&node);
+        self.nodes.remove(&node);
     }
 
     /// Removes all followers.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.nodes.clear();
     }
 
     /// Records that a follower has said what it lacks, at `heard`. Call it before its feed reads the store.
     pub fn connected(&mut self, node: NodeId, since: Epoch, heard: Duration) {
-        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+        if let Some(follower) = self.nodes.get_mut(&node).filter(|follower| follower.since == since) {
             follower.heard = heard;
         }
     }
@@ -79,40 +82,40 @@ impl Followers {
     /// Records that a follower has acknowledged a batch, at `heard`.
     pub fn acknowledged(&mut self, node: NodeId, since: Epoch, settled: Settled, heard: Duration) {
         let Settled { until, offset, as_of } = settled;
-        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+        if let Some(follower) = self.nodes.get_mut(&node).filter(|follower| follower.since == since) {
             let until = follower.until.max(until);
             *follower = Follower { is_online: true, until, offset, as_of, heard, ..*follower };
         }
     }
 
-    /// Notes which followers have failed by a new map.
+    /// Notes which nodes have failed by a new map.
     pub fn follow_map(&mut self, map: &ClusterMap) {
-        for (node, follower) in &mut self.0 {
-            let has_failed = map.node(*node).is_some_and(|it| it.health != Health::Up);
-            follower.heard_before_failure = has_failed.then(|| follower.heard_before_failure.unwrap_or(follower.heard));
-        }
+        let heard =
+            |id| self.failed.get(&id).or_else(|| Some(&self.nodes.get(&id)?.heard)).copied().unwrap_or_default();
+        self.failed =
+            map.nodes().filter(|(_, node)| node.health != Health::Up).map(|(id, _)| (id, heard(id))).collect();
     }
 
     /// Records that a follower is no longer connected. What it has acknowledged still counts.
     pub fn lost(&mut self, node: NodeId, since: Epoch) {
-        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+        if let Some(follower) = self.nodes.get_mut(&node).filter(|follower| follower.since == since) {
             follower.is_online = false;
         }
     }
 
     /// Returns all followers, ordered by id.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (NodeId, &Follower)> {
-        self.0.iter().map(|(node, follower)| (*node, follower))
+        self.nodes.iter().map(|(node, follower)| (*node, follower))
     }
 
     /// Returns what slot transfers need to know of each follower.
     pub fn following(&self) -> Vec<Following> {
-        self.0.values().map(|&Follower { is_online, as_of, .. }| Following { is_online, as_of }).collect()
+        self.nodes.values().map(|&Follower { is_online, as_of, .. }| Following { is_online, as_of }).collect()
     }
 
     /// Returns how many followers have everything up to a time.
     pub fn count(&self, until: Time) -> usize {
-        self.0.values().filter(|follower| follower.until >= until).count()
+        self.nodes.values().filter(|follower| follower.until >= until).count()
     }
 
     /// Returns whether a failover keeps what the log contained at a moment: a replica has that, or none could succeed.
@@ -129,23 +132,23 @@ impl Followers {
         is_loading: impl Fn(NodeId) -> bool,
     ) -> bool {
         let may_succeed = |(node, follower): (NodeId, &Follower)| {
-            let is_back = follower.heard_before_failure.is_some_and(|last| follower.heard > last)
+            let is_back = self.failed.get(&node).is_some_and(|last| follower.heard > *last)
                 && moment < follower.heard + 2 * lease;
             map.node(node).is_some_and(|it| it.health == Health::Up || is_back)
                 && (follower.until > Time::ZERO || !is_loading(node))
         };
-        self.0.values().any(|follower| follower.as_of >= moment) || !self.iter().any(may_succeed)
+        self.nodes.values().any(|follower| follower.as_of >= moment) || !self.iter().any(may_succeed)
     }
 
     /// Returns how many followers are connected and have acknowledged something within `lag_max`.
     pub fn online(&self, now: Duration, lag_max: Duration) -> usize {
         let is_good = |follower: &&Follower| follower.is_online && now.saturating_sub(follower.heard) <= lag_max;
-        self.0.values().filter(is_good).count()
+        self.nodes.values().filter(is_good).count()
     }
 
     /// Returns the time up to which all followers have everything; none if there are no followers.
     pub fn least(&self) -> Option<Time> {
-        self.0.values().map(|follower| follower.until).min()
+        self.nodes.values().map(|follower| follower.until).min()
     }
 
     /// Returns whether a follower of this feed is connected, and has everything that existed when it connected.
@@ -157,7 +160,7 @@ impl Followers {
     /// time. For the target of a move, only the moving slots count.
     pub fn has_all_as_of(&self, node: NodeId, since: Epoch, moment: Duration) -> bool {
         let has_all = |follower: &Follower| follower.since == since && follower.is_online && follower.as_of >= moment;
-        self.0.get(&node).is_some_and(has_all)
+        self.nodes.get(&node).is_some_and(has_all)
     }
 }
 
@@ -165,10 +168,11 @@ impl Followers {
 mod tests {
     use std::time::Duration;
 
-    use clock::Time;
+    use clock::{RegionId, Time};
+    use node_protocol::slot::SlotSet;
 
     use super::{Followers, Settled};
-    use crate::{Epoch, Id, NodeId};
+    use crate::{Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run};
 
     fn settled(ms: u64) -> Settled {
         Settled { until: at(ms), offset: 7, as_of: Duration::ZERO }
@@ -213,6 +217,31 @@ mod tests {
         movers.expect(node(1), Epoch(6));
         movers.acknowledged(node(1), Epoch(5), settled(6), Duration::from_secs(1));
         assert!(!movers.is_online(node(1), Epoch(6)));
+    }
+
+    #[test]
+    fn failed_node_is_waited_for_once_it_connects_whether_it_was_a_follower_before_or_not() {
+        let founder = |number: u8| {
+            let addresses = Addresses { host: "host".into(), port: number.into(), tls_port: 0, bus_port: 1 };
+            Founder { id: node(number), run: Run(1), addresses }
+        };
+        let shard =
+            FoundShard { label: node(0).0, nodes: vec![founder(1), founder(2)], slots: SlotSet::all(), weight: 1 };
+        let (mut map, second) = (ClusterMap::new(), Duration::from_secs(1));
+        map.apply(&MapCommand::Found { region: RegionId::MIN, shards: vec![shard], at: Time::ZERO }).unwrap();
+        map.apply(&MapCommand::Failed { node: node(1), run: Run(1) }).unwrap();
+        for was_follower in [false, true] {
+            let mut followers = Followers::default();
+            if was_follower {
+                followers.expect(node(1), REPLICA);
+                followers.connected(node(1), REPLICA, second);
+            }
+            followers.follow_map(&map);
+            followers.expect(node(1), REPLICA);
+            assert!(followers.keep(2 * second, &map, second, |_| false));
+            followers.connected(node(1), REPLICA, 2 * second);
+            assert!(!followers.keep(3 * second, &map, second, |_| false), "a follower before: {was_follower}");
+        }
     }
 
     #[test]
