@@ -95,6 +95,17 @@ impl<'a> Knowledge<'a> {
             && self.has_region_watermark(stamp)
     }
 
+    /// Returns whether a write of the source's region comes in a scan that a later watermark of the source has overtaken.
+    /// It has arrived before, even if it is one of the last writes of a failed primary, which no watermark names.
+    fn is_repeated(&self, Stamp { time, origin }: Stamp) -> bool {
+        let is_own_scan = self.sender.is_scanning && self.sender.region == Some(origin.region());
+        let Some(seen) = self.sender.seen.filter(|_| is_own_scan) else { return false };
+        let latest = seen.iter().filter(|(other, _)| Self::are_siblings(*other, origin)).max_by_key(|(_, to)| *to);
+        latest.is_some_and(|(origin, scanned)| {
+            time <= scanned && self.stripe.has_origin_watermark(self.slot, Stamp { time: scanned.next(), origin })
+        })
+    }
+
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
     fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
         stamp.time <= seen.at(stamp.origin) || Self::is_covered_by_successor(seen, stamp)
@@ -185,7 +196,7 @@ impl Witness for Knowledge<'_> {
         if self.is_copy() {
             return !self.stripe.is_news(self.slot, stamp);
         }
-        self.stripe.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp)
+        self.stripe.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp) || self.is_repeated(stamp)
     }
 
     fn has_origin_watermark(&self, stamp: Stamp) -> bool {

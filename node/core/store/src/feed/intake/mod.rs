@@ -308,6 +308,7 @@ impl Intake {
             FeedItem::SlotBegin { slot, whole } => {
                 self.whole.remove(slot);
                 self.scanning.insert(*slot, None);
+                self.source_seen.take_if(|(of, _)| of == slot);
                 if *whole {
                     self.whole.insert(*slot, Whole::default());
                 }
