@@ -22,13 +22,15 @@ use super::{
 };
 
 impl Collection {
-    /// Drops the members for a reason of this node alone. All regions have seen the changes up to `settled`.
+    /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
+    /// `settled`, which is zero until a node that has started hears from all of them.
     ///
     /// The later changes stay if they are few, and other regions may have more of the collection. A region that misses
     /// one of them could not serve its own copy any more.
     pub(crate) fn evict(&mut self, settled: Time) {
-        let head = &self.head;
-        let has_older_part = head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
+        let (head, is_unknown, settled) = (&self.head, settled == Time::ZERO, settled.max(Time::ZERO.next()));
+        let has_older_part =
+            is_unknown || head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
         if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled)) {
             return self.drop_members();
         }
@@ -110,7 +112,8 @@ impl Collection {
         let is_remainder = head.dropped > Time::ZERO;
         merged.wants_copy |= is_remainder && merged.has_new_lack && !merged.has_adopted;
         if witness.is_copy() {
-            return;
+            // Agreement: a region sends the older part, the primary cannot take it yet, and fails before it asks again.
+            return merged.wants_copy |= is_remainder && head.resent > before.resent;
         }
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;

@@ -89,9 +89,11 @@ impl Stripe {
         }
         let key = held.key().to_vec();
         if held.is_collection() {
-            let is_shared = self.sharing(&key) == Sharing::Regions;
-            let settled = if is_shared { self.settled(at.slot) } else { Time::ZERO };
-            return self.change_collection(at, &key, |collection| collection.evict(settled));
+            let settled = (self.sharing(&key) == Sharing::Regions).then(|| self.settled(at.slot));
+            return self.change_collection(at, &key, |collection| match settled {
+                Some(settled) => collection.evict(settled),
+                None => collection.drop_members(),
+            });
         }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);

@@ -2,7 +2,7 @@
 
 use node_store::{Intake, Seen, Store};
 
-use super::{Link, ask, evict, members, node, run, send_all, settle, tend};
+use super::{Link, ask, evict, members, node, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, parcel::Parcel};
 
 #[test]
@@ -166,4 +166,17 @@ fn evicted_string_ends_only_the_members_before_it() {
     evict(&eu, "{t}k", 7);
     Link::new(&eu, &us, 8).flow(8);
     assert_eq!(members(&us, 8), ["new"]);
+}
+
+#[test]
+fn set_stays_although_a_region_that_has_restarted_during_a_cut_adds_to_it_and_evicts_it() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "SADD {t}k a b", 1);
+    settle(&[&us, &eu], 2);
+    let eu = node(2, 2, 100);
+    eu.begin_incarnation(origin(2, 1), at_ms(1_000).wall, at_ms(1_000).wall);
+    run(&eu, "SADD {t}k c", 2_000);
+    evict(&eu, "{t}k", 2_001);
+    let ms = settle_and_ask(&[&eu, &us], 3_000);
+    assert_eq!(members(&us, ms), ["a", "b", "c"]);
 }
