@@ -211,14 +211,15 @@ impl Context<'_> {
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> (usize, bool) {
         let has_forgotten_early = stripe.has_forgotten_early(slot);
+        let knows_consumer = || stripe.known_of(slot, self.consumer.region()) > Time::ZERO;
         let cut = Cut {
             wanted: &job.wanted,
             from: &job.next,
             is_whole: job.began.is_whole,
-            is_concerned: job.began.gone > Stamp::ZERO
-                && (has_forgotten_early || stripe.known_of(slot, self.consumer.region()) > Time::ZERO),
+            is_concerned: job.began.gone > Stamp::ZERO && (has_forgotten_early || knows_consumer()),
             regions: stripe.settings.peers() | bit(self.own),
-            ends_only_seen: !has_forgotten_early && self.vocabulary == Vocabulary::All,
+            // To an older node the same bit says that the floors end none of its region's writes.
+            ends_only_seen: !has_forgotten_early && (self.vocabulary == Vocabulary::All || !knows_consumer()),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast && head.lost <= stripe.table(slot).floor.lost(),

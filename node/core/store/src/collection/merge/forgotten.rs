@@ -81,13 +81,23 @@ impl Collection {
             return;
         }
         let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
+        // Agreement: a primary forgets a removal, and a newcomer brings the older member. A replica that has kept the
+        // removal would decide otherwise.
+        let (forgets_too, mut floor) = (witness.is_copy() && piece.ends_only_seen, self.head.gone);
         let look = |members: Unpacking<'_>| {
             let mut is_in_range = true;
             for member in members {
                 let spot = order.spot(&member.name, &[]);
                 let is_before_end = to.is_none_or(|to| spot < to.spot());
                 is_in_range &= is_before_end;
-                if !(is_before_end && spot >= from.spot() && may_show(member) && member.oldest() <= gone) {
+                if !(is_before_end && spot >= from.spot() && member.oldest() <= gone) {
+                    continue;
+                }
+                if !may_show(member) {
+                    if forgets_too && member.tally.is_empty() && sent(&member.name).is_none() {
+                        floor = floor.max(member.stamp);
+                        ended.push((member.name.to_vec(), None));
+                    }
                     continue;
                 }
                 if shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp) {
@@ -125,6 +135,7 @@ impl Collection {
             is_in_range
         };
         self.members.view().changes(from, (Time::ZERO, 0), look);
+        self.head.gone = floor;
         merged.is_regained |= !ended.is_empty();
         merged.has_dropped_old |= !ended.is_empty() && gone <= self.head.gone;
         for (name, rest) in ended {

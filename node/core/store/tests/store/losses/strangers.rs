@@ -2,10 +2,10 @@
 
 use clock::Stamp;
 use node_protocol::slot::SlotRange;
-use node_store::{EvictionPolicy, FeedItem, Intake, Record, Seen, State, Store};
+use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Record, Scope, Seen, State, Store, Vocabulary};
 
-use super::{Link, node, read, replica_of, run, settle, tend};
-use crate::support::{at_ms, delete, region, write};
+use super::{Link, members, node, read, replica_of, run, settle, tend};
+use crate::support::{at_ms, delete, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
 
@@ -95,4 +95,38 @@ fn stranger_gets_an_increment_that_an_evicting_region_has_reported_as_seen() {
     to_us.flow(12);
     Link::new(&us, &asia, 13).flow(13);
     assert_eq!([&us, &asia].map(|store| run(store, "GET n", 14)), [["2"], ["2"]]);
+}
+
+#[test]
+fn replica_forgets_the_removals_that_a_copy_of_its_primary_leaves_out() {
+    let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
+    let next = replica_of(&us);
+    run(&asia, "SADD {t}k older", 1);
+    run(&us, "SADD {t}k older kept", 2);
+    run(&us, "SREM {t}k older", 3);
+    Link::new(&us, &next, 3).flow(3);
+    settle(&[&us, &eu], 4);
+    let mut copy = Link::new(&us, &next, 6);
+    copy.feed = Feed::clone_all(&us, Scope::Everything, next.origin());
+    copy.flow(6);
+    next.begin_incarnation(origin(1, 1), at_ms(7).wall, at_ms(7).wall);
+    for store in [&us, &next] {
+        store.update_matrix(|matrix| matrix.set_member(region(3), true));
+        Link::new(&asia, store, 10).flow(10);
+        assert_eq!(members(store, 10), ["kept", "older"]);
+    }
+}
+
+#[test]
+fn forgotten_removal_ends_no_member_of_a_newcomer_in_the_previous_protocol() {
+    let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
+    run(&asia, "SADD {t}k own", 1);
+    run(&us, "SADD {t}k removed kept", 2);
+    run(&us, "SREM {t}k removed", 3);
+    settle(&[&us, &eu], 4);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    let mut link = Link::new(&us, &asia, 10);
+    link.feed.set_vocabulary(Vocabulary::Collections);
+    link.flow(10);
+    assert_eq!(members(&asia, 10), ["kept", "own"]);
 }
