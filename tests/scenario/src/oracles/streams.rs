@@ -46,27 +46,21 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
 fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
     let (mut values, mut added) = (BTreeMap::new(), Vec::<(&Step, Id)>::new());
     for step in steps {
-        let entries = match &step.what {
-            What::Add(value, Some(id)) => {
-                // A region that starts empty before its first link has only its clock. And no successor can begin
-                // above a lost entry if the clocks were set back by more than the drift.
-                let is_alone = history.joined.is_some_and(|(_, at)| step.called < at);
-                let may_repeat =
-                    is_alone || Duration::from_millis(history.skew(step.region).back_ms) > history.max_drift;
-                let is_earlier = |other: &Step| {
-                    let is_lost = || may_repeat && history.may_be_forgotten(step.region, other.returned, step.called);
-                    other.region == step.region && other.returned < step.called && !is_lost()
-                };
-                if let Some((_, other)) = added.iter().find(|(earlier, other)| other >= id && is_earlier(earlier)) {
-                    complain(history, step, format!("{id} was generated after {other}"), finding);
-                }
-                added.push((step, *id));
-                vec![(*id, Some(*value))]
+        if let What::Add(_, Some(id)) = &step.what {
+            // A region that starts empty before its first link has only its clock. And no successor can begin
+            // above a lost entry if the clocks were set back by more than the drift.
+            let is_alone = history.joined.is_some_and(|(_, at)| step.called < at);
+            let may_repeat = is_alone || Duration::from_millis(history.skew(step.region).back_ms) > history.max_drift;
+            let is_earlier = |other: &Step| {
+                let is_lost = || may_repeat && history.may_be_forgotten(step.region, other.returned, step.called);
+                other.region == step.region && other.returned < step.called && !is_lost()
+            };
+            if let Some((_, other)) = added.iter().find(|(earlier, other)| other >= id && is_earlier(earlier)) {
+                complain(history, step, format!("{id} was generated after {other}"), finding);
             }
-            What::Take { taken, shown } => [&taken[..], shown].concat(),
-            What::Add(_, None) | What::Trim(_) | What::MayTake => continue,
-        };
-        for (id, value) in entries {
+            added.push((step, *id));
+        }
+        for (id, value) in entries_in(step) {
             let first = *values.entry(id).or_insert(value);
             if value.is_none() || first != value && !are_of_strangers(history, [first, value]) {
                 complain(history, step, format!("{id} has another value than it was given"), finding);
@@ -113,17 +107,15 @@ fn judge_copies(history: &History, order: &Order<'_>, key: Key, steps: &[&Step],
     let trimmed = steps.iter().filter_map(|step| if let What::Trim(id) = step.what { Some(id) } else { None }).max();
     for step in steps.iter().filter(|step| history.judged.contains(&step.region)) {
         let What::Add(value, id @ Some(_)) = step.what else { continue };
-        if id < trimmed
-            || id.is_some_and(|id| has_collided(history, steps, id))
-            || history.may_be_forgotten(step.region, step.returned, Duration::MAX)
-        {
+        if id < trimmed || history.may_be_forgotten(step.region, step.returned, Duration::MAX) {
             continue;
         }
         let owed =
             || order.copies(key).iter().filter(|last| !order.misses.may_lack_write(last.region, key, step.called));
         finding.judged += owed().count();
         let has_it = |found: &Option<Found>| matches!(found, Some(Found::Entries(values)) if values.contains(&value));
-        for last in owed().filter(|last| !has_it(&last.found)) {
+        let is_replaced = || id.is_some_and(|id| has_collided(history, steps, id, value));
+        for last in owed().filter(|last| !has_it(&last.found) && !is_replaced()) {
             complain(history, step, format!("at the end {} lacks {value}", history.place(last)), finding);
         }
     }
@@ -141,11 +133,20 @@ fn may_be_passed_over(history: &History, steps: &[&Step], read: &Step, id: Id) -
     is_before_join || is_large && add.region != read.region && read.called < add.returned + ANNOUNCED
 }
 
-/// Returns whether two regions have generated an id before they knew each other. A lone node has the ids of Redis.
-fn has_collided(history: &History, steps: &[&Step], id: Id) -> bool {
-    let adds = || steps.iter().filter(|step| matches!(step.what, What::Add(_, Some(it)) if it == id));
-    adds()
-        .any(|one| adds().any(|other| history.are_strangers([one.region, other.region], one.called.max(other.called))))
+/// Returns whether another region has generated the id of an entry as well, before they knew each other. A lone node has
+/// the ids of Redis.
+fn has_collided(history: &History, steps: &[&Step], id: Id, value: ValueId) -> bool {
+    let mut entries = steps.iter().flat_map(|step| entries_in(step));
+    entries.any(|(of, other)| of == id && are_of_strangers(history, [Some(value), other]))
+}
+
+/// Returns the entries that the reply to a step names.
+fn entries_in(step: &Step) -> Vec<(Id, Option<ValueId>)> {
+    match &step.what {
+        What::Add(value, Some(id)) => vec![(*id, Some(*value))],
+        What::Take { taken, shown } => [&taken[..], shown].concat(),
+        What::Add(_, None) | What::Trim(_) | What::MayTake => Vec::new(),
+    }
 }
 
 /// Returns whether two values were added by regions that did not know each other, with or without a reply.
