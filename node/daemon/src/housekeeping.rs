@@ -12,6 +12,7 @@
 mod disk;
 mod idle;
 mod lone;
+mod sweep;
 mod sweeper;
 
 use std::{

@@ -36,6 +36,9 @@ pub(crate) const JUMP_WARN_MIN: Duration = Duration::from_millis(100);
 /// How long housekeeping may sweep and collect in one round: a quarter of its interval, like Redis's active expiry.
 pub(crate) const SWEEP_MAX: Duration = Duration::from_millis(25);
 
+/// Workers for each thread that may sweep. Policy: expired values wait for a later round, or for a command.
+pub(crate) const WORKERS_PER_SWEEPER: usize = 2;
+
 /// Sweeps of a stripe in one round, even if few of the entries have expired.
 pub(crate) const SWEEP_HOLDS_MIN: usize = 8;
 
