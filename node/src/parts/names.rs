@@ -3,6 +3,7 @@
 
 #![expect(missing_docs, reason = "each is described where it is registered")]
 
+pub const BATCH_STRETCH: &str = "meridian_batch_stretch";
 pub const BUILD_INFO: &str = "meridian_build_info";
 /// By `purpose`: `links`, `bus`, `clients`.
 pub const CERTIFICATE_END_TIMESTAMP_SECONDS: &str = "meridian_certificate_end_timestamp_seconds";

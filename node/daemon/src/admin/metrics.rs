@@ -149,6 +149,7 @@ fn publish_own(server: &Server, now: Now) {
     gauge!(names::MEMORY_MAX_BYTES).set(settings.max_memory() as f64);
     gauge!(names::MEMORY_EVICTS).set(u8::from(settings.policy() != EvictionPolicy::NoEviction));
     counter!(names::MEMORY_REFUSALS_TOTAL).absolute(server.stats.memory_refusals());
+    gauge!(names::BATCH_STRETCH).set(settings.batch_stretch());
     gauge!(names::FRONTIER_AGE_SECONDS).set(now.wall.since(settings.frontier()).as_secs_f64());
     gauge!(names::CLOCK_ANCHOR_OFFSET_SECONDS).set(server.clock.offset().nanos() as f64 / 1e9);
     gauge!(names::CLIENTS).set(server.clients.connected() as f64);
@@ -283,6 +284,7 @@ fn describe() {
     describe_counter!(names::MEMORY_REFUSALS_TOTAL, "commands that were refused with OOM");
     describe_gauge!(names::MEMORY_MAX_BYTES, "limit on used memory in bytes, 0 without a limit");
     describe_gauge!(names::MEMORY_RESIDENT_BYTES, "resident set size of the process in bytes");
+    describe_gauge!(names::BATCH_STRETCH, "factor for the delay of batches while the processor is scarce");
     describe_gauge!(names::FRONTIER_AGE_SECONDS, "age of the frontier, up to which every region has seen all writes");
     describe_gauge!(names::CLOCK_ANCHOR_OFFSET_SECONDS, "the system clock minus the node's clock");
     describe_gauge!(names::CLIENTS, "connected clients");
