@@ -411,7 +411,8 @@ impl Owner<'_> {
     /// Starts to record the items for replays, after a welcome.
     fn listen(&mut self) {
         let about = self.receiving.stream.about().expect("a branch of a stream has slots");
-        self.receiving.heard = Some(Heard::new(self.at, self.process, about));
+        self.receiving.heard =
+            self.receiving.stream.id().map(|link| Heard::new(link.region(), self.at, self.process, about));
     }
 }
 

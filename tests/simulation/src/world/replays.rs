@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use clock::RegionId;
 use geo_link_core::{
     limits::FRAME_BYTES_MAX,
     stream::{FrameKind, Inbox},
@@ -49,6 +50,7 @@ pub(super) struct Replays {
 /// The items that a slot owner received on a connection since its welcome.
 #[derive(Clone, Debug)]
 pub(super) struct Heard {
+    from: RegionId,
     at: (usize, usize),
     by: (Run, Option<ShardIncarnation>),
     owned: Option<Arc<SlotSet>>,
@@ -60,9 +62,9 @@ pub(super) struct Heard {
 
 impl Heard {
     /// Starts to record, after a welcome at a node for these slots.
-    pub(super) fn new(at: (usize, usize), process: &Process, about: SlotSet) -> Self {
+    pub(super) fn new(from: RegionId, at: (usize, usize), process: &Process, about: SlotSet) -> Self {
         let (by, owned) = ((process.node.run, process.speaks), process.store.owned());
-        Self { at, by, owned, about, saw: Seen::new(), parcels: Vec::new(), is_too_long: false }
+        Self { from, at, by, owned, about, saw: Seen::new(), parcels: Vec::new(), is_too_long: false }
     }
 
     /// Records an item that was applied.
@@ -112,7 +114,8 @@ impl World {
             return;
         }
         let (now, count) = (process.clock.at(self.now), heard.parcels.len());
-        let (mut intake, mut changes) = (Intake::of_region(Some(heard.about.clone())), Changes::default());
+        let (mut intake, mut changes) =
+            (Intake::of_region(Some(heard.about.clone())).sent_by(heard.from), Changes::default());
         let mut take = |change: &[FeedItem<'_>]| {
             intake.take_change(&process.store, change, &heard.saw, now).map(|()| process.view_after(change, now))
         };
