@@ -205,7 +205,8 @@ fn file_is_counted_by_what_the_target_holds() {
     misses.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     misses.subscribe("__keyevent@0__:keymiss").unwrap();
     let mut import = Run::start(&format!("import {path} --to {}", small.address()));
-    let missed = iter::repeat_with(|| misses.get_message().unwrap().get_payload::<u32>().unwrap());
+    // The keys of the file are numbers, and the last one has expired.
+    let missed = iter::repeat_with(|| misses.get_message().unwrap().get_payload::<u32>()).flatten();
     let held = 3_000 - missed.take_while(|key| *key != 3_000).count();
     import.until_it_says(&format!("incomplete: copied {held} of 3,001 keys; 1 had expired"));
     import.ends_with(1);
