@@ -23,7 +23,8 @@
 //! A region is *complete* when the clone is finished and every connected link has delivered a watermark since. It then
 //! has all data that existed anywhere when it started, except data of regions that cannot be reached or are held. It
 //! stays complete. A region serves clients from the start; while it is incomplete, some reads miss. Its status shows
-//! this.
+//! this. A peer's primary that has just been replaced may deliver the watermark. The writes of its successor then follow
+//! like any later ones.
 //!
 //! A promoted replica clones no region, so a single link vouches for nothing. It also waits for the streams that have
 //! not connected yet, for some patience after the first greeting.

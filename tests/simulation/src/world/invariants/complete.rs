@@ -30,7 +30,15 @@ impl World {
         let is_judged =
             (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays && !self.regions[region].fills();
         let least = |written: &Written| {
-            let held = |other: &Region| other.owner(&written.name).map(|process| Self::stamp_at(process, written));
+            // A primary that has handed over speaks for its region until it gets the map.
+            let speaks = |process: &&Process| {
+                let owns = process.store.owned().is_some_and(|owned| owned.contains(written.address.slot));
+                process.is_up && process.speaks.is_some() && owns
+            };
+            let held = |other: &Region| {
+                let sources = other.processes.iter().filter(speaks).chain([other.owner(&written.name)?]);
+                sources.map(|process| Self::stamp_at(process, written)).min()
+            };
             Some((written.clone(), self.others(region).map(held).min()??))
         };
         let owed = self.invariants.seen.writes().filter(|_| is_judged).filter_map(least).collect();
