@@ -68,6 +68,8 @@ impl Stripe {
             return Ok(Outcome::Stale);
         }
         let head = &mut collection.head;
+        // Agreement: the first piece of one copy drops members, and another copy brings the floor that explains it.
+        merged.is_regained |= has_ended_copy && head.gone > before.gone;
         head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
         self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
         self.note_merged(at, merged, !head.is_lacking(), now);

@@ -168,9 +168,10 @@ impl Collection {
             head.copied = head.copied.take().max(to.cloned());
         } else if adopts {
             // A key that only may have been dropped is new to the copies of this node as well.
-            merged.is_regained |= !head.lacks.0.is_empty() || head.dropped > Time::ZERO;
+            let dropped = head.dropped_by(&piece.head);
+            merged.is_regained |= !head.lacks.0.is_empty() || head.dropped.max(dropped) > Time::ZERO;
             head.lost = head.lost.max(piece.head.lost);
-            head.serve_after(head.dropped_by(&piece.head));
+            head.serve_after(dropped);
             merged.has_adopted = true;
         }
     }

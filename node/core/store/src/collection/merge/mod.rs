@@ -51,8 +51,9 @@ impl Collection {
         let mut merged = Merged { shows_use: piece.head.expiry.is_some(), ..Merged::default() };
         self.merge_head(piece, witness, &mut merged);
 
+        let known_lacks = self.head.lacks.clone();
         self.find_lacks(piece, &before, witness);
-        let (dropped, known_lacks) = (self.head.dropped_by(&piece.head), self.head.lacks.clone());
+        let dropped = self.head.dropped_by(&piece.head);
         if dropped > Time::ZERO {
             self.take_lacks(piece, &before, witness);
             self.take_lost(piece, &before, witness, &mut merged);
