@@ -75,12 +75,14 @@ impl Watch {
         let members = stripe.describe_collection(at, &self.name).map(|head| format!("{members:?} {head}"));
         let record = stripe.record(at, &self.name).filter(|record| !matches!(record.state, State::Value { .. }));
         let held = format!(
-            "{value:?} {} {:?}",
+            "{value:?} {} {:?} as {}",
             members.unwrap_or_default(),
-            record.map(|record| (record.state, record.stamp))
+            record.map(|record| (record.state, record.stamp)),
+            store.origin()
         );
         if self.held.borrow_mut().insert(node.clone(), held.clone()).is_some_and(|former| former != held) {
-            self.lines.borrow_mut().push(format!("watch: {node} holds {held}, floor {:?}", stripe.floor(at.slot)));
+            let (floor, seen) = (stripe.floor(at.slot), stripe.seen().of(at.slot));
+            self.lines.borrow_mut().push(format!("watch: {node} holds {held}, floor {floor:?}, {seen:?}"));
         }
     }
 }

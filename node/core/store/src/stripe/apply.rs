@@ -324,7 +324,7 @@ impl Stripe {
         if self.is_other(origin) {
             self.seen.advance(slots, origin, time);
         } else if origin == self.rest() && !self.is_welcoming() {
-            self.seen.advance_base(slots, time);
+            self.advance_base(slots, time);
             self.drop_covered();
         }
     }

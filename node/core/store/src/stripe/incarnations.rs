@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clock::{Incarnation, Origin, Time};
+use node_protocol::slot::SlotRange;
 
 use super::Stripe;
 use crate::{
@@ -33,8 +34,16 @@ impl Stripe {
 
     /// Records that everything up to `base` has arrived from all origins, in the slots that the frontier is about.
     pub(crate) fn raise_base(&mut self, base: Time) {
-        self.covered_slots().ranges().iter().for_each(|slots| self.seen.advance_base(slots, base));
+        self.covered_slots().ranges().iter().for_each(|slots| self.advance_base(slots, base));
         self.drop_covered();
+    }
+
+    /// Raises the base in some slots. It hides how far they have had the removed regions, so that is noted first.
+    pub(super) fn advance_base(&mut self, slots: &SlotRange, base: Time) {
+        if self.settings.has_absent_peers() {
+            self.slots.clone().iter().filter(|slot| slots.contains(*slot)).for_each(|slot| self.note_absent(slot));
+        }
+        self.seen.advance_base(slots, base);
     }
 
     /// Removes the origins from the lists that the base covers completely.

@@ -68,7 +68,8 @@ impl Stripe {
         known
     }
 
-    /// Notes how far a slot has had the regions that were removed. Call it when the slot forgets.
+    /// Notes how far a slot has had the regions that were removed. Call it when the slot forgets, and before its base
+    /// rises.
     ///
     /// What a peer passes on of a region that is not added yet does not count. The peer may have evicted a part.
     #[inline]
