@@ -48,6 +48,8 @@ pub struct Edit<'e> {
     settled: Time,
     /// See [`born_at`](Self::born_at).
     birth: Time,
+    /// See [`follows_predecessor`](Self::follows_predecessor).
+    follows: bool,
     sharing: Sharing,
     /// See [`fetching`](Self::fetching).
     fetches: bool,
@@ -77,6 +79,7 @@ impl<'e> Edit<'e> {
             now,
             settled,
             birth,
+            follows: false,
             sharing,
             fetches,
             has_read,
@@ -120,6 +123,16 @@ impl<'e> Edit<'e> {
     /// Sets when the origin of the write has begun.
     pub(crate) const fn born_at(self, birth: Time) -> Self {
         Self { birth, ..self }
+    }
+
+    /// Sets whether the write [follows a predecessor](Self::follows_predecessor).
+    pub(crate) const fn following(self, follows: bool) -> Self {
+        Self { follows, ..self }
+    }
+
+    /// Returns whether the write is ahead of the clock, in the millisecond of a former owner's last watermark.
+    pub const fn follows_predecessor(&self) -> bool {
+        self.follows
     }
 
     /// Returns the number of this run of a primary, with its origin in the low 16 bits. The origin alone is not enough:

@@ -206,7 +206,13 @@ impl Head {
     #[inline]
     pub(crate) fn has_begun(&self, has_seen: impl FnOnce(Stamp) -> bool) -> bool {
         let may_have_come = || !self.is_hollow() || self.named <= self.gone;
-        self.born > self.cleared || self.named <= self.cleared || may_have_come() && has_seen(self.named)
+        !self.awaits_creation() || may_have_come() && has_seen(self.named)
+    }
+
+    /// Returns whether a change has named a creation, and none has arrived.
+    #[inline]
+    pub(crate) fn awaits_creation(&self) -> bool {
+        self.born <= self.cleared && self.cleared < self.named
     }
 
     /// Returns whether no write has arrived, although pieces may have named some.

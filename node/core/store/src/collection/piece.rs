@@ -373,7 +373,7 @@ impl Cut<'_> {
         let is_passed_on = |it: Stamp| (is_copy || !is_recent && self.is_whole) && it.time > head.dropped;
         let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
         // The creation may only count as seen here. The consumer has to serve the copy all the same.
-        let born = if head.born <= head.cleared && head.cleared < head.named { head.named } else { head.born };
+        let born = if head.awaits_creation() { head.named } else { head.born };
         let mut sent = Head {
             top: head.top,
             cleared: head.cleared,

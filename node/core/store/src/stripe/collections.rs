@@ -95,7 +95,8 @@ impl Stripe {
         let mut edit =
             Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
         if shape == Shape::Stream {
-            edit = edit.after(self.reads.streams.get(&at));
+            let follows = stamp.time.unix_ms() > now.unix_ms() && self.has_predecessor_at(at.slot, stamp);
+            edit = edit.after(self.reads.streams.get(&at)).following(follows);
         }
         if self.was_read(at) {
             edit.note_read();
@@ -109,6 +110,13 @@ impl Stripe {
         }
         let has_written = edit.finish();
         self.close_for_client(at, key, open, has_written.then_some(stamp), now).map(|()| result)
+    }
+
+    /// Returns whether the last watermark of a slot's former owner lies in the millisecond of a stamp.
+    #[cold]
+    fn has_predecessor_at(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+        let mut former = self.seen.origins().filter(|other| other.region() == origin.region() && *other != origin);
+        former.any(|other| self.seen.at(slot, other).unix_ms() == time.unix_ms())
     }
 
     /// Returns the collection for a client's write, the stamp of the write, and whether readers see its members.
@@ -306,6 +314,10 @@ impl Stripe {
     ) -> Result<(), HeapFull> {
         open.collection.render();
         let (kind, collection) = (self.kind_of(at.slot, &open.collection), &mut *open.collection);
+        if collection.head.awaits_creation() && kind == Kind::Value && !self.collections.copying.contains_key(&at) {
+            // A write stays: the creation only counts as seen, and `seen` no longer covers a region that is removed.
+            collection.head.born = collection.head.named;
+        }
         let stamp = collection.head.greatest();
         let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time);
         if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {

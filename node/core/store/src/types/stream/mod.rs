@@ -202,7 +202,9 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
         NewId::Generated => {
             let (now, clock) = (edit.time().unix_ms(), edit.clock().unix_ms());
             // A predecessor's clock was ahead, and this write follows its stamp into the same millisecond.
-            let follows = last.ms == now && now > clock && region.is_none_or(|region| region == last.region());
+            let follows = last.ms == now && now > clock && region.is_none_or(|region| region == last.region())
+                || last.ms <= now && edit.follows_predecessor();
+            let last = if follows { last.max(Id { ms: now, sequence: 0 }) } else { last };
             let may_lack_later = (last.ms > now || follows) && !edit.is_alone() && !edit.is_own(&entry_name(last));
             if may_lack_later { last.leap(if follows { clock } else { now }) } else { last }.generate_after(now, region)
         }
