@@ -193,8 +193,8 @@ impl NodeAgent {
         let mut later = Vec::new();
         let result = cluster.change(|sequencer| {
             let (replicas, movers) = (shared.followers.lock(), shared.movers.lock());
-            let (now, serving) = (self.now(), self.serving());
-            let result = call(sequencer, NodeState { now, serving, replicas: &replicas, movers: &movers });
+            let (now, serving, is_filling) = (self.now(), self.serving(), self.parts.server.homes.is_filling());
+            let result = call(sequencer, NodeState { now, serving, replicas: &replicas, movers: &movers, is_filling });
             drop((replicas, movers));
             while let Some(effect) = sequencer.poll_effect() {
                 later.extend(self.carry_out_at_once(effect));

@@ -80,7 +80,7 @@ impl Cluster {
     pub(crate) fn set_map(&self, map: Arc<ClusterMap>) {
         let serving = map.shard_of(self.me).map(|(_, shard)| shard.incarnation);
         let none = Followers::default();
-        let node = NodeState { now: Duration::ZERO, serving, replicas: &none, movers: &none };
+        let node = NodeState { now: Duration::ZERO, serving, replicas: &none, movers: &none, is_filling: false };
         self.change(|sequencer| {
             sequencer.handle_map(node, map);
             while sequencer.poll_effect().is_some() {}

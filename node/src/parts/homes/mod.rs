@@ -74,6 +74,11 @@ impl Homes {
         self.table.load()
     }
 
+    /// See [`Table::is_filling`].
+    pub fn is_filling(&self) -> bool {
+        self.table().as_ref().is_some_and(|table| table.is_filling)
+    }
+
     /// Locks what the table follows from.
     pub(crate) fn facts(&self) -> MutexGuard<'_, Facts> {
         lock(&self.facts)

@@ -88,6 +88,8 @@ pub(crate) struct Process {
     pub(crate) taken_at: Option<Duration>,
     /// The incarnation that the process has begun as a primary, if any.
     pub(crate) speaks: Option<ShardIncarnation>,
+    /// What its table of homes says; `false` in a world without homes.
+    pub(crate) is_filling: bool,
     /// Whether the log has new records that were not looked at yet.
     pub(crate) has_news: Arc<AtomicBool>,
     /// The clock mark on the disk; only in a region without a cluster map.
@@ -189,6 +191,7 @@ impl Process {
             peers: peers(&make.peers, &Regions::new()),
             taken_at: None,
             speaks: None,
+            is_filling: false,
             has_news,
             marks: None,
             wrote: Vec::new(),

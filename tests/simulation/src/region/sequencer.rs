@@ -83,7 +83,8 @@ impl Region {
         let (now, serving) = (process.clock.at(self.now).monotonic, process.progress.serving());
         let (replicas, movers) = process.reported(now);
         let hidden = process.hide_transfers();
-        let result = call(&mut process.sequencer, NodeState { now, serving, replicas: &replicas, movers: &movers });
+        let node = NodeState { now, serving, replicas: &replicas, movers: &movers, is_filling: process.is_filling };
+        let result = call(&mut process.sequencer, node);
         hidden.into_iter().for_each(|hidden| process.set_transfers(hidden));
         let mut later = Vec::new();
         while let Some(effect) = process.sequencer.poll_effect() {

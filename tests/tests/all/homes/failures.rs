@@ -1,10 +1,11 @@
 //! Cuts, restarts, wrong clocks, forced moves and regions that disagree.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, process::Command, thread, time::Duration};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Lab, Region, Release, meanwhile, of_one_node, operate_regions, until, until_feeds, with_lab, with_released_lab,
+    Lab, Region, Release, meanwhile, of_one_node, operate, operate_regions, until, until_feeds, with_lab,
+    with_released_lab,
 };
 
 use super::{PROXIES, RULES, move_home, set_delay, with_lone_nodes};
@@ -100,11 +101,39 @@ fn home_that_restarts_empty_answers_when_it_has_what_every_region_has() {
 }
 
 #[test]
+fn slots_of_a_shard_that_has_restarted_empty_move_only_after_its_refill() {
+    with_lab(&["--regions=a,b", "--wan=none", "--primaries=2", "--replicas=0", RULES[0]], |lab| {
+        let next_ids = |region: &Region| -> Result<Vec<i64>> {
+            let mut client = region.client();
+            let keys = (0..20).map(|number| format!("h:{number}"));
+            keys.map(|key| Ok(client.run(&key, redis::cmd("INCR").arg(&key))?)).collect()
+        };
+        ensure!(next_ids(lab.region("b"))? == [1; 20]);
+        lab.until_settled("ids")?;
+        lab.wan.partition(&["b"])?;
+        lab.regions[0].nodes[1].kill()?;
+        lab.regions[0].nodes[1].restart()?;
+        let (lab, [kept, restarted]) = (&*lab, &lab.regions[0].nodes[..]) else { panic!("two nodes") };
+        let log = lab.dir.path().join(format!("{}.restarted.log", restarted.name));
+        let rebalance = || operate(lab, &kept.name, &["rebalance", "--weight", "1=0", "--yes"]).map(Some);
+        thread::scope(|scope| {
+            let moving = scope.spawn(|| until("the slots have moved", rebalance));
+            until("the move waits", || Ok(fs::read_to_string(&log)?.contains("has started in a home").then_some(())))?;
+            lab.wan.heal()?;
+            moving.join().expect("the command does not panic")
+        })?;
+        ensure!(next_ids(lab.region("a"))? == [2; 20]);
+        Ok(())
+    });
+}
+
+#[test]
 fn move_outlasts_restarts_and_waits_for_the_writes_of_earlier_homes() {
     with_lone_nodes(5, &[], |lab| {
         ensure!(ask(lab.region("c"), "INCR h:n")? == ":1");
         move_home(lab, "h:", "b")?;
         for index in [0, 1] {
+            lab.regions[index].nodes[0].kill()?;
             lab.regions[index].nodes[0].restart()?;
             until_reply(&lab.regions[index], "SET h:up 1", "+OK")?;
         }

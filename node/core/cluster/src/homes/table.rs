@@ -81,6 +81,9 @@ pub struct Table {
     news: Titles,
     /// Whether no home needs to see reads: none has `reads = "home"`, and none is filling.
     pub are_reads_local: bool,
+    /// Whether this node may lack writes that its region has carried out as a home. It gives no slots away then, since a
+    /// node that is filled would serve them, or confirm a move for them.
+    pub is_filling: bool,
 }
 
 impl Facts {
@@ -111,7 +114,7 @@ impl Facts {
             let (keys, region, title) = (keys.clone(), region.to_owned(), title.cloned());
             Some(Home { keys, region, reads_at_home: rule.reads_at_home, standing, title })
         });
-        Table::new(homes.collect(), &self.own, news)
+        Table::new(homes.collect(), self, news)
     }
 
     /// Returns a working home from which these rules would take keys to another one. Only a move does that without
@@ -154,11 +157,16 @@ impl Home {
 }
 
 impl Table {
-    fn new(homes: Vec<Home>, charter: &Charter, news: Titles) -> Self {
+    fn new(homes: Vec<Home>, facts: &Facts, news: Titles) -> Self {
         let place = |keys: &Keys| homes.binary_search_by_key(&keys, |home| &home.keys).ok();
-        let places = Keys::map(charter.rules.iter().map(|rule| (&rule.keys, place(&rule.keys))));
+        let places = Keys::map(facts.own.rules.iter().map(|rule| (&rule.keys, place(&rule.keys))));
         let are_reads_local = homes.iter().all(|home| !home.reads_at_home && home.standing != Standing::Filling);
-        Self { homes, places, news, are_reads_local }
+        let needs_data = |home: &Home| {
+            let is_leaving = home.title.as_ref().is_some_and(|title| title.from.as_ref() == Some(&facts.region));
+            is_leaving || home.region == facts.region && home.standing != Standing::Here
+        };
+        let is_filling = !facts.is_filled && homes.iter().any(needs_data);
+        Self { homes, places, news, are_reads_local, is_filling }
     }
 
     /// Returns `false` for most keys without a rule, at almost no cost.

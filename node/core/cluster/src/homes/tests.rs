@@ -6,7 +6,7 @@ use clock::Time;
 use node_protocol::database::Database;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use super::{Charter, Facts, Home, HomeChange, HomeRule, Keys, Standing, Table, Titles};
+use super::{Charter, Facts, Home, HomeChange, HomeRule, Keys, Standing, Table, Title, Titles};
 
 const REGIONS: [&str; 3] = ["a", "b", "c"];
 
@@ -41,6 +41,16 @@ fn rule_is_disputed_if_a_peer_gives_any_of_its_keys_another_home() {
     assert_eq!(disputed(&[own[0], own[1], (Some(2), "l", "c")]), "lock:");
     assert_eq!(disputed(&[own[1], (Some(0), "lock:", "a")]), "lock:");
     assert_eq!(disputed(&[(None, "", "a")]), "");
+}
+
+#[test]
+fn node_is_filling_only_in_a_region_that_is_or_leaves_a_home() {
+    let filled = Facts { is_filled: true, ..started(0, "a") };
+    let mut leaving = started(0, "a");
+    let title = Title::handed(None, "a", "b", Time::ZERO.next());
+    Arc::make_mut(&mut leaving.own).titles.adopt(&home(&filled.table()).keys, &title);
+    let nodes = [started(0, "a"), leaving, started(0, "b"), filled];
+    assert_eq!(nodes.map(|facts| facts.table().is_filling), [true, true, false, false]);
 }
 
 #[test]

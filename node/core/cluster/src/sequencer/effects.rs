@@ -99,6 +99,9 @@ pub enum Declined {
     /// Something else must end first.
     #[error("a hand-over is already in progress, slots are arriving, or a script is running")]
     Busy,
+    /// The slots may lack keys that have their home in this region.
+    #[error("this node has started in a home, and waits for the data of all other regions")]
+    Filling,
     /// The target has refused the slots.
     #[error("the target has refused the slots")]
     NotTaken,

@@ -240,6 +240,7 @@ impl Sequencer {
             Stage::OfferAgain { at } if now >= *at => self.offer(current),
             Stage::Offer(_) | Stage::OfferAgain { .. } => Next::Wait,
             _ if !still_moves => Next::Failed(Declined::NotPrimary),
+            Stage::Rehearse { .. } if node.is_filling => Next::Failed(Declined::Filling),
             Stage::Rehearse { of, .. } if has_all(*of) => match current.prepared {
                 None => Next::Go(self.ask_target(current.target, self.map.epoch())),
                 Some(_) => {

@@ -52,6 +52,8 @@ struct Owner {
     /// The moments that the target will acknowledge, by the time at which it does.
     coming: BTreeMap<Duration, Duration>,
     held: Vec<Duration>,
+    /// When it has the data of its homes.
+    filled: Duration,
 }
 
 impl Owner {
@@ -62,7 +64,8 @@ impl Owner {
         let since = map.moving(Slot::of(b"key")).expect("the slot moves").since;
         movers.expect(id(1), since);
         let serving = map.shard(ShardId(0)).map(|shard| shard.incarnation);
-        let mut owner = Self { sequencer, map, late, now, serving, movers, coming: BTreeMap::new(), held: Vec::new() };
+        let (coming, held, filled) = Default::default();
+        let mut owner = Self { sequencer, map, late, now, serving, movers, coming, held, filled };
         owner.acknowledge(Duration::ZERO);
         owner.learn_map();
         owner
@@ -70,7 +73,8 @@ impl Owner {
 
     fn call(&mut self, call: impl FnOnce(&mut Sequencer, NodeState<'_>)) {
         let (now, serving, replicas) = (self.now, self.serving, Followers::default());
-        call(&mut self.sequencer, NodeState { now, serving, replicas: &replicas, movers: &self.movers });
+        let (movers, is_filling) = (&self.movers, now < self.filled);
+        call(&mut self.sequencer, NodeState { now, serving, replicas: &replicas, movers, is_filling });
     }
 
     fn learn_map(&mut self) {
@@ -142,4 +146,13 @@ fn slots_move_to_a_target_that_takes_hundreds_of_milliseconds_to_answer() {
         assert!(longest >= late && longest <= 2 * late.max(HOLD_BUDGET), "{late:?}: held for {longest:?}");
         assert!(longest <= HOLD_BUDGET_MAX);
     }
+}
+
+#[test]
+fn slots_stay_and_are_not_held_until_their_owner_is_filled() {
+    let mut owner = Owner::new(Duration::from_millis(1));
+    owner.filled = owner.now + Duration::from_secs(20);
+    owner.until_moved();
+    assert!(owner.now >= owner.filled);
+    assert_eq!(owner.held.len(), 1);
 }

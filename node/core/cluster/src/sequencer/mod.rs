@@ -79,6 +79,8 @@ pub struct NodeState<'a> {
     pub replicas: &'a Followers,
     /// The primaries that slots move to.
     pub movers: &'a Followers,
+    /// See [`Table::is_filling`](crate::homes::Table::is_filling).
+    pub is_filling: bool,
 }
 
 /// See the module documentation.

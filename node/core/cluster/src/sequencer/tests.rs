@@ -70,7 +70,10 @@ impl Node {
 
     fn call(&mut self, call: impl FnOnce(&mut Sequencer, NodeState<'_>)) {
         let (now, serving, movers) = (self.now, self.serving, Followers::default());
-        call(&mut self.sequencer, NodeState { now, serving, replicas: &self.replicas, movers: &movers });
+        call(
+            &mut self.sequencer,
+            NodeState { now, serving, replicas: &self.replicas, movers: &movers, is_filling: false },
+        );
     }
 
     fn effects(&mut self) -> Vec<Effect> {

@@ -61,7 +61,7 @@ impl Node {
 
 impl Homes {
     /// Gives each process the titles of its map and what it hears, and finds out whether it is filled.
-    pub(super) fn follow_facts(&mut self, world: &World) {
+    pub(super) fn follow_facts(&mut self, world: &mut World) {
         let sizes = || world.regions.iter().map(|region| region.processes.len()).enumerate();
         for place in sizes().flat_map(|(region, size)| (0..size).map(move |index| (region, index))) {
             let process = world.process(place);
@@ -88,6 +88,9 @@ impl Homes {
             if has_changed {
                 *table = facts.table();
             }
+        }
+        for (&(region, index), node) in &self.nodes {
+            world.regions[region].processes[index].is_filling = node.table.is_filling;
         }
     }
 
