@@ -70,8 +70,10 @@ impl Store {
         let (mut hopeless, mut steps) = (0_u64, 0);
         while self.is_over(limit) {
             let next = || self.evict_hand.fetch_add(1, Relaxed) % self.stripes();
-            let index = if self.settings.usage() == Usage::Queues {
-                self.order.due_stripe().unwrap_or_else(next)
+            let wait_for = |index| (index, self.lock(index));
+            let (index, mut stripe) = if self.settings.usage() == Usage::Queues {
+                let free = self.order.due_stripes().find_map(|index| Some((index, self.try_lock(index)?)));
+                free.unwrap_or_else(|| wait_for(self.order.due_stripes().next().unwrap_or_else(next)))
             } else {
                 let sampled = next();
                 self.lock(sampled).sample_for_eviction(now);
@@ -79,9 +81,9 @@ impl Store {
                     let census = self.census();
                     if self.settings.policy().is_volatile() { census.volatile } else { census.values }
                 });
-                self.order.scores.best(sampled)
+                wait_for(self.order.scores.best(sampled))
             };
-            match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {
+            match stripe.try_eviction(now, steps >= EVICTION_STEPS_MAX) {
                 Eviction::Dropped => (hopeless, steps) = (0, 0),
                 Eviction::NotYet => steps += 1,
                 Eviction::NothingToDrop => hopeless |= 1 << index,

@@ -402,3 +402,24 @@ fn spared_keys_stay_under_every_policy_until_their_rule_changes() {
         assert_eq!(store.census().values, 0, "{policy:?}");
     }
 }
+
+#[test]
+fn s3fifo_evicts_old_keys_of_other_stripes_while_the_due_one_is_locked() {
+    let store = Store::new(&options(4, 64));
+    store.settings().set_policy(EvictionPolicy::AllKeysS3Fifo);
+    store.settings().set_max_memory(1 << 30);
+    (0..KEYS).for_each(|number| _ = write(&store, &name(number), &[b'v'; 100], None, at_ms(0)));
+    let stripe_of = |number: usize| store.stripe_of(store.address(&name(number)).slot);
+    let oldest = evicted(&store, 1, at_ms(1)).len();
+    store.settings().set_max_memory(store.settings().used_bytes() - 20 * 100);
+    std::thread::scope(|scope| {
+        let (_locked, (done, result)) = (store.lock(stripe_of(oldest)), std::sync::mpsc::channel());
+        let store = &store;
+        scope.spawn(move || done.send(store.make_room(at_ms(1).wall)));
+        assert_eq!(result.recv_timeout(std::time::Duration::from_secs(60)), Ok(Ok(())));
+    });
+    let gone: Vec<_> = (oldest..KEYS).filter(|number| held(&store, &name(*number)).is_none()).collect();
+    let next = (oldest..KEYS).filter(|number| stripe_of(*number) != stripe_of(oldest));
+    assert!(!gone.is_empty());
+    assert_eq!(gone, next.take(gone.len()).collect::<Vec<_>>());
+}

@@ -12,7 +12,8 @@
 //! # One order for all stripes
 //! Each stripe keeps its own part of both queues, under its own lock. Tickets are numbered across the node, and stripes
 //! publish the number of their oldest. So eviction visits values in the order of one queue, however unevenly the
-//! stripes are filled, and holds a lock for one ticket at a time.
+//! stripes are filled, and holds a lock for one ticket at a time. A worker that finds the due stripe locked takes a
+//! ticket that is nearly as old, so workers evict side by side.
 //!
 //! A delete leaves its ticket behind. The entry has the low bits of its ticket's number, by which such tickets are
 //! recognized and skipped.
@@ -58,6 +59,9 @@ const GHOST_SHARES: [f64; 2] = [0.9, 0.5];
 
 /// The greatest step by which the small queue adapts, in values of mean size.
 const ADAPTION_MAX: f64 = 8.0;
+
+/// A ticket may take the turn of the oldest one if it is younger by at most one part in this many.
+const EARLY_SHARE: u32 = 16;
 
 /// About how many values count for the growth in the small queue.
 const GROWTH_VALUES: usize = 256;
@@ -108,13 +112,18 @@ impl Order {
             && self.policy_version.swap(policy_version, Relaxed) != policy_version
     }
 
-    /// Returns the stripe with the ticket that is due.
-    pub(crate) fn due_stripe(&self) -> Option<usize> {
+    /// Returns the stripe with the ticket that is due, and then those whose oldest ticket is nearly as old.
+    pub(crate) fn due_stripes(&self) -> impl Iterator<Item = usize> {
         // A ticket that is issued during the search must count as the youngest.
-        let (queue, end) = (self.due_queue(), self.next.load(Relaxed).wrapping_add(1 << 20));
-        let stripes = self.stripes[queue].load(Relaxed);
-        let age = |stripe: &usize| end.wrapping_sub(self.oldest[queue][*stripe].load(Relaxed));
-        (0..STRIPES_MAX).filter(|stripe| stripes >> stripe & 1 == 1).max_by_key(age)
+        const AHEAD: u32 = 1 << 20;
+        let (queue, end) = (self.due_queue(), self.next.load(Relaxed).wrapping_add(AHEAD));
+        let (mut left, mut age_min) = (self.stripes[queue].load(Relaxed), None);
+        std::iter::from_fn(move || {
+            let with_age = |stripe: usize| (end.wrapping_sub(self.oldest[queue][stripe].load(Relaxed)), stripe);
+            let (age, stripe) = (0..STRIPES_MAX).filter(|stripe| left >> stripe & 1 == 1).map(with_age).max()?;
+            left &= !(1 << stripe);
+            (age >= *age_min.get_or_insert(age - age.saturating_sub(AHEAD) / EARLY_SHARE)).then_some(stripe)
+        })
     }
 
     fn due_queue(&self) -> usize {
