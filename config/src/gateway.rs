@@ -11,6 +11,7 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
+    thread,
 };
 
 use serde::{Deserialize, Serialize};
@@ -96,9 +97,19 @@ pub struct LinkEnd {
     /// The certificate authorities of the regions, PEM.
     #[serde(default)]
     pub ca: Option<PathBuf>,
+    /// The number of threads that carry streams. See [`LinkEnd::thread_count`].
+    #[serde(default)]
+    pub threads: Option<u16>,
 }
 
 impl LinkEnd {
+    /// Returns the number of threads that carry streams: the configured one, or one for each core but the first. That
+    /// core is left to the thread that answers nodes and votes.
+    pub fn thread_count(&self) -> usize {
+        let by_cores = || thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
+        self.threads.map_or_else(by_cores, usize::from)
+    }
+
     /// Returns the certificate files. All of them are present after a successful check.
     pub fn files(&self) -> Option<TlsFiles<'_>> {
         TlsFiles::all(&self.cert, &self.key, &self.ca)

@@ -14,7 +14,7 @@ pub const FILE_LEN_MAX: Size = Size::mib(1);
 /// when these are fixed. This also limits the time that a file full of mistakes can take.
 pub const PROBLEMS: usize = 50;
 
-/// Worker threads.
+/// The worker threads of a node, and the threads that carry the streams of a gateway.
 pub const WORKERS: RangeInclusive<u16> = 1..=1_024;
 /// Stripes of a node. A set of stripes is a 64-bit mask in the core.
 pub const STRIPES: RangeInclusive<u32> = 1..=64;

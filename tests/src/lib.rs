@@ -56,7 +56,9 @@ pub use machines::{Machines, Network, OneWayCut, has_namespaces, with_machines};
 pub use members::{ListedNode, key_of, members, until_feeds, until_follows, until_members};
 pub use node::{LinkIn, LinkOut, Links, Node, Status};
 pub use operator::{fail_over, operate, operate_regions, until_status};
-pub use process::{ChildProcess, CpuTime, Frozen, is_running, kill, pin, pin_threads, terminate, unpin, until_gone};
+pub use process::{
+    ChildProcess, CpuTime, Frozen, is_running, kill, pin, pin_threads, terminate, thread_times, unpin, until_gone,
+};
 pub use prometheus::{Alert, Prometheus};
 pub use region::{Gateway, Region};
 pub use released::{Build, Builds, with_released_lab};

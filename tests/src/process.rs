@@ -1,6 +1,7 @@
 //! Processes by their ids, and processes that end with the test.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     path::Path,
@@ -152,6 +153,21 @@ impl CpuTime {
     pub fn sum(self) -> Duration {
         self.user + self.kernel
     }
+}
+
+/// Returns the name and the processor time of each thread of a process, by the id of the thread.
+///
+/// # Errors
+/// If there is no such process, or no /proc.
+pub fn thread_times(pid: u32) -> Result<BTreeMap<u32, (String, Duration)>> {
+    let path = format!("/proc/{pid}/task");
+    // A thread may end meanwhile.
+    let read = |thread: fs::DirEntry| {
+        let [name, times] = ["comm", "schedstat"].map(|file| fs::read_to_string(thread.path().join(file)).ok());
+        let time = Duration::from_nanos(times?.split(' ').next()?.parse().ok()?);
+        Some((thread.file_name().to_str()?.parse().ok()?, (name?.trim().to_owned(), time)))
+    };
+    Ok(fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?.flatten().filter_map(read).collect())
 }
 
 /// The unit of the times in /proc, the same on every Linux.

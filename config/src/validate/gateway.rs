@@ -1,7 +1,7 @@
 //! Checks for a gateway's file what types alone cannot express.
 
 use super::{
-    check_announced, check_bus_files, check_clashes, check_distinct, require_addresses, require_link_files,
+    check_announced, check_bus_files, check_clashes, check_distinct, require_addresses, require_link_files, within,
     within_durations,
 };
 use crate::{GatewayConfig, Problem, Problems, limits};
@@ -14,6 +14,9 @@ impl GatewayConfig {
             [("admin.listen", admin.listen), ("cluster.listen", cluster.listen), ("gateway.listen", gateway.listen)];
         check_clashes(&listeners, problems);
         within_durations("clock.max_drift", self.clock.max_drift, &limits::MAX_DRIFT, problems);
+        if let Some(threads) = gateway.threads {
+            within("gateway.threads", threads, &limits::WORKERS, problems);
+        }
         problems.require(cluster.listen.is_on(), || {
             Problem::new("no node could ever reach this gateway").at("cluster.listen").label("this is off").help(
                 "set `listen` to an address that nodes of the region can reach, such as listen = \"10.0.0.9:17379\"",
@@ -77,6 +80,13 @@ mod tests {
                 "other nodes would not know where to reach this one"
             ]
         );
+    }
+
+    #[test]
+    fn gateway_needs_a_thread() {
+        let text = format!("{BASE}\ncluster = {{ listen = \"10.0.0.9:17379\", seeds = [\"n:1\"] }}");
+        let with = |threads: u16| problems(&text.replace("cert =", &format!("threads = {threads}, cert ="))).len();
+        assert_eq!([0, 1, 1_024, 1_025].map(with), [1, 0, 0, 1]);
     }
 
     #[test]

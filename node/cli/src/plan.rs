@@ -174,7 +174,7 @@ impl PlanArgs {
         let member_bytes = self.collection.map_or(0.0, |collection| collection.overheads()[2]);
         let record_bytes = bytes * f64::from(self.compressed) / 100.0 + RECORD_BYTES + member_bytes;
         let (links, replicas, all_writes) = (2.0 * others, f64::from(self.replicas), writes * (others + 1.0));
-        // A gateway has one thread, and one gateway may fail. A single node has its gateway inside.
+        // A gateway counts as one core, and one gateway may fail. A single node has its gateway inside.
         let working = (parts * links * per_record(writes) / BUSY_SHARE).ceil().max(1.0);
         let gateways = if self.regions == 1 || shards == 1 && self.replicas == 0 { 0.0 } else { working + 1.0 };
         Estimate {

@@ -71,7 +71,11 @@ pub struct LabArgs {
     /// A setting for the configuration file of every node, or of one region's nodes, such as memory.maxmemory=10mb or
     /// us-east:memory.tombstone_budget=4KiB; may be repeated
     #[arg(long, value_name = "[REGION:]KEY=VALUE")]
-    pub(super) node_set: Vec<NodeSetting>,
+    pub(super) node_set: Vec<FileSetting>,
+
+    /// The same for gateways that are separate processes, such as gateway.threads=4
+    #[arg(long, value_name = "[REGION:]KEY=VALUE")]
+    pub(super) gateway_set: Vec<FileSetting>,
 
     /// A rule for a key prefix in all regions, such as user:,reach=deletes,hold=1s or eu:,regions=eu-west+eu-north; may
     /// be repeated
@@ -110,9 +114,9 @@ fn gateways(text: &str) -> Result<u16, String> {
     number.ok_or_else(|| format!("give a number up to {}, or embedded", limits::NODES_MAX))
 }
 
-/// The value of one `--node-set`: a key of the node's configuration file, and its new value.
+/// The value of one `--node-set` or `--gateway-set`: a key of a configuration file, and its new value.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct NodeSetting {
+pub(super) struct FileSetting {
     /// The region that it applies to; `None` for all regions.
     pub(super) region: Option<RegionName>,
     /// The section.
@@ -123,7 +127,7 @@ pub(super) struct NodeSetting {
     pub(super) value: toml::Value,
 }
 
-impl FromStr for NodeSetting {
+impl FromStr for FileSetting {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -184,7 +188,7 @@ impl FromStr for ClockOffset {
 mod tests {
     use clap::{CommandFactory, FromArgMatches, Parser};
 
-    use super::{ClockOffset, LabArgs, NodeSetting};
+    use super::{ClockOffset, FileSetting, LabArgs};
 
     #[derive(Parser)]
     struct Cli {
@@ -223,14 +227,14 @@ mod tests {
 
     #[test]
     fn setting_names_a_key_and_optionally_a_region() {
-        let all: NodeSetting = "memory.maxmemory=10mb".parse().unwrap();
+        let all: FileSetting = "memory.maxmemory=10mb".parse().unwrap();
         assert_eq!((all.region, all.section.as_str(), all.key.as_str()), (None, "memory", "maxmemory"));
         assert_eq!(all.value, toml::Value::String("10mb".to_owned()));
-        let one: NodeSetting = "us-east:memory.stripes=16".parse().unwrap();
+        let one: FileSetting = "us-east:memory.stripes=16".parse().unwrap();
         assert_eq!(one.region.unwrap().as_str(), "us-east");
         assert_eq!(one.value, toml::Value::Integer(16));
         for text in ["", "memory.maxmemory", "maxmemory=1", ".a=1", "US:a.b=1"] {
-            assert!(text.parse::<NodeSetting>().is_err(), "{text}");
+            assert!(text.parse::<FileSetting>().is_err(), "{text}");
         }
     }
 

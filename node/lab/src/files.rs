@@ -14,7 +14,7 @@ use sim_wan::topology::Topology;
 use toml::{Table, Value};
 
 use super::{
-    args::LabArgs,
+    args::{FileSetting, LabArgs},
     plan::{GatewayPlan, NodePlan, RegionPlan, Shape, UsageError},
     ports::Layout,
 };
@@ -92,6 +92,7 @@ impl Planner<'_> {
         file.set("admin", "listen", text(admin));
         self.set_clock(&mut file, region);
         file.set_peers(self.peers(region, true));
+        file.apply(&self.args.gateway_set, region);
         let config = file.checked(&self.dir.join(format!("{name}.toml")), GatewayConfig::parse)?;
         Ok(GatewayPlan { name, links, admin, config })
     }
@@ -135,11 +136,7 @@ impl Planner<'_> {
         if !self.args.prefix.is_empty() {
             file.0.insert("prefix".to_owned(), self.args.prefix.clone().into());
         }
-        for setting in &self.args.node_set {
-            if setting.region.as_ref().is_none_or(|of| of.as_str() == region) {
-                file.set(&setting.section, &setting.key, setting.value.clone());
-            }
-        }
+        file.apply(&self.args.node_set, region);
     }
 }
 
@@ -147,6 +144,14 @@ impl Planner<'_> {
 struct File(Table);
 
 impl File {
+    /// Takes over the settings that are meant for a region.
+    fn apply(&mut self, settings: &[FileSetting], region: &str) {
+        for setting in settings.iter().filter(|setting| setting.region.as_ref().is_none_or(|of| of.as_str() == region))
+        {
+            self.set(&setting.section, &setting.key, setting.value.clone());
+        }
+    }
+
     fn of(region: &str, id: u8) -> Self {
         let mut file = Self(Table::new());
         file.set("region", "name", text(region));

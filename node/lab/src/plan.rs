@@ -226,7 +226,7 @@ impl Plan {
 }
 
 fn settings_regions(args: &LabArgs) -> impl Iterator<Item = &RegionName> {
-    args.node_set.iter().filter_map(|setting| setting.region.as_ref())
+    args.node_set.iter().chain(&args.gateway_set).filter_map(|setting| setting.region.as_ref())
 }
 
 /// Returns the number of processes in each region, if the options are valid.

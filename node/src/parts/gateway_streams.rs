@@ -1,4 +1,4 @@
-//! The thread of a gateway process that all records pass through. The rest of the process is in `meridian-daemon`.
+//! The threads of a gateway process that all records pass through. The rest of the process is in `meridian-daemon`.
 
 use std::{fmt, net, sync::Arc, thread};
 
@@ -23,19 +23,22 @@ pub struct Receiving {
     pub listener: net::TcpListener,
 }
 
-/// Runs both halves of the gateway on a thread of its own until `stopping` is cancelled: it forwards the streams of
-/// nodes and receives those of other regions. The returned channel reports the end of the thread.
+/// Runs both halves of the gateway on this many `threads` until `stopping` is cancelled: it forwards the streams of
+/// nodes and receives those of other regions. The returned channel reports the end of the threads.
 ///
 /// # Errors
-/// If the thread cannot start.
+/// If a thread cannot start.
 pub fn start(
+    threads: usize,
     tunnels: Arc<Tunnels>,
     arrivals: mpsc::Receiver<Arrival>,
     receiving: Option<Receiving>,
     stopping: CancellationToken,
 ) -> anyhow::Result<oneshot::Receiver<()>> {
     let (ended, has_ended) = oneshot::channel();
-    let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
+    let mut builder = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
+    let runtime = builder.worker_threads(threads).thread_name("streams").enable_all().build();
+    let runtime = runtime.context("cannot start a runtime")?;
     let body = move || {
         runtime.block_on(async {
             tokio::join!(serve_tunnels(tunnels, arrivals, stopping.clone()), receive_all(receiving, stopping));

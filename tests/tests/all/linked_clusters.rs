@@ -7,12 +7,14 @@
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Client, Load, Promise, Region, Written, kill, members, note, operate, until, until_follows, until_members,
-    until_same_entries, with_lab,
+    Client, Load, Promise, Region, Written, kill, members, note, operate, thread_times, until, until_follows,
+    until_members, until_same_entries, with_lab,
 };
 
 /// Each region has two primaries with one replica each, the default of a lab.
 const REGIONS: &str = "--regions=us-east,eu-west";
+/// On a machine with few cores, gateways would have only one.
+const THREADS: &str = "--gateway-set=gateway.threads=4";
 const WRITERS: usize = 2;
 const KEYS_EACH: usize = 50;
 /// How many writes are promised before and after each event.
@@ -23,8 +25,10 @@ const CONTENDED: usize = 100;
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn streams_continue_through_the_other_gateway_when_one_is_killed() {
-    with_lab(&[REGIONS, "--gateways=2"], |lab| {
+    with_lab(&[REGIONS, "--gateways=2", THREADS], |lab| {
         let [a, b] = &lab.regions[..] else { panic!("two regions") };
+        let threads = thread_times(a.gateways[0].pid)?;
+        ensure!(threads.values().filter(|(name, _)| name == "streams").count() >= 4, "{threads:?}");
         until_read_elsewhere(a, b, "there")?;
         until_read_elsewhere(b, a, "back")?;
         let load = Load::start(&a.addresses(), "key", WRITERS, KEYS_EACH, Promise::Acknowledged);
@@ -80,7 +84,7 @@ fn promised_writes_of_a_killed_primary_reach_the_other_region() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn regions_converge_after_slots_have_moved_in_both_under_load() {
-    with_lab(&[REGIONS], |lab| {
+    with_lab(&[REGIONS, THREADS], |lab| {
         let lab: &meridian_tests::Lab = lab;
         let [a, b] = &lab.regions[..] else { panic!("two regions") };
         let load =

@@ -19,13 +19,13 @@
 //! ```
 //!
 //! # Threads
-//! One thread for what must respond in time (the bus, attaching, HTTP), and one for all streams, which TLS may keep
-//! busy.
+//! One thread for what must respond in time (the bus, attaching, HTTP), and `gateway.threads` for the streams, which
+//! TLS may keep busy.
 //!
 //! # Shutdown order
 //! 1. `stopping` is cancelled: the nodes learn that this gateway leaves, it accepts no connections, /health/ready
 //!    returns 503, and each stream is closed at both ends. Primaries find the other gateways within one call.
-//! 2. The thread of the streams ends, then the bus closes the connections that it opened.
+//! 2. The threads of the streams end, then the bus closes the connections that it opened.
 //! 3. The admin server ends last, and responds until then.
 
 mod attaching;
@@ -215,7 +215,8 @@ impl Gateway {
         let (arrivals, arrived) = mpsc::channel(FEEDS_WAITING);
         let certificates = certificates(config, (tunnels.clone(), links.clone()), credentials.clone());
         let receiving = door.zip(links).map(|(listener, credentials)| Receiving { splitter, credentials, listener });
-        let tunnelling = gateway_streams::start(tunnels, arrived, receiving, stopping.clone())?;
+        let tunnelling =
+            gateway_streams::start(config.gateway.thread_count(), tunnels, arrived, receiving, stopping.clone())?;
         let (until, broken) = (stopping.clone(), stopping.clone());
         let door = Arc::new(BusHandlers { arrivals, witness: witness.clone() });
         tasks.spawn(async move {

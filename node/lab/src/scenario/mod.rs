@@ -54,7 +54,7 @@ use tokio::runtime;
 
 use super::{
     Folder, Interrupted,
-    args::{ClockOffset, LabArgs, NodeSetting},
+    args::{ClockOffset, FileSetting, LabArgs},
     cluster::Cluster,
     description::Pids,
     machines::{
@@ -133,7 +133,7 @@ fn lab_of(args: &LabArgs, scenario: &Scenario) -> Result<LabArgs, String> {
             let (section, key) =
                 path.split_once('.').ok_or_else(|| format!("`{path}`: write SECTION.KEY, such as memory.maxmemory"))?;
             let (section, key) = (section.to_owned(), key.to_owned());
-            node_set.push(NodeSetting { region: Some(region.name().clone()), section, key, value: value.clone() });
+            node_set.push(FileSetting { region: Some(region.name().clone()), section, key, value: value.clone() });
         }
     }
     let offset = |(name, offset): (&RegionName, _)| ClockOffset { region: name.clone(), offset };
