@@ -165,7 +165,7 @@ fn consumer_at_the_proxy_gets_each_entry_once_through_a_failover_a_slot_move_and
             let id = producer.ask("XADD jobs * job 1")?;
             let reply = consumer.receive()?.1;
             ensure!(reply == format!("*1 *2 $4 jobs *1 *2 {id} *2 $3 job $1 1"), "{reply}");
-            ids.push(id);
+            ids.push(id.split([' ', '-']).skip(1).map(str::parse).collect::<Result<Vec<u64>, _>>()?);
         }
         ensure!(ids.is_sorted_by(|one, next| one < next), "{ids:?}");
         ensure!(producer.ask("XPENDING jobs all")?.starts_with("*4 :3 "));

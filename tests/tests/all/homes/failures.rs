@@ -109,13 +109,13 @@ fn slots_of_a_shard_that_has_restarted_empty_move_only_after_its_refill() {
             keys.map(|key| Ok(client.run(&key, redis::cmd("INCR").arg(&key))?)).collect()
         };
         ensure!(next_ids(lab.region("b"))? == [1; 20]);
-        lab.until_settled("ids")?;
+        lab.until_caught_up()?;
         lab.wan.partition(&["b"])?;
         lab.regions[0].nodes[1].kill()?;
         lab.regions[0].nodes[1].restart()?;
         let (lab, [kept, restarted]) = (&*lab, &lab.regions[0].nodes[..]) else { panic!("two nodes") };
         let log = lab.dir.path().join(format!("{}.restarted.log", restarted.name));
-        let rebalance = || operate(lab, &kept.name, &["rebalance", "--weight", "1=0", "--yes"]).map(Some);
+        let rebalance = || operate(lab, &kept.name, &["rebalance", "--weight", "1=1", "--yes"]).map(Some);
         thread::scope(|scope| {
             let moving = scope.spawn(|| until("the slots have moved", rebalance));
             until("the move waits", || Ok(fs::read_to_string(&log)?.contains("has started in a home").then_some(())))?;
