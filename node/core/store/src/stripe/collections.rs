@@ -315,7 +315,7 @@ impl Stripe {
         open.collection.render();
         let (kind, collection) = (self.kind_of(at.slot, &open.collection), &mut *open.collection);
         if collection.head.awaits_creation() && kind == Kind::Value && !self.collections.copying.contains_key(&at) {
-            // A write stays: the creation only counts as seen, and `seen` no longer covers a region that is removed.
+            // A write stays: the creation only counts as seen, and a snapshot brings the collection before `seen`.
             collection.head.born = collection.head.named;
         }
         let stamp = collection.head.greatest();

@@ -112,7 +112,7 @@ impl Order {
             && self.policy_version.swap(policy_version, Relaxed) != policy_version
     }
 
-    /// Returns the stripe with the ticket that is due, and then those whose oldest ticket is nearly as old.
+    /// Returns the stripe with the ticket that is due, and then the stripes with a ticket that is nearly as old.
     pub(crate) fn due_stripes(&self) -> impl Iterator<Item = usize> {
         // A ticket that is issued during the search must count as the youngest.
         const AHEAD: u32 = 1 << 20;

@@ -146,28 +146,17 @@ fn lag_counts_late_entries_within_the_limit_of_its_walk_and_beyond_it() {
 
 #[test]
 fn successor_repeats_no_id_of_a_primary_whose_clock_was_ahead() {
-    let (former, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
-    let next = replica_among(&former, 2);
-    add(&former, "first", 5_000);
-    Link::new(&former, &next, 1_000).flow(1_000);
-    add(&former, "unreplicated", 1_001);
-    Link::new(&former, &eu, 1_002).flow(1_002);
-    next.begin_incarnation(origin(1, 1), at_ms(2_000).wall, at_ms(2_500).wall);
-    add(&next, "new", 2_001);
-    settle(&[&next, &eu], 6_000);
-    assert_eq!([&next, &eu].map(|store| run(store, "XLEN jobs", 6_002)), [[":3"], [":3"]]);
-}
-
-#[test]
-fn successor_repeats_no_id_after_the_clocks_have_gone_back() {
-    let (former, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
-    let next = replica_among(&former, 2);
-    add(&former, "first", 500);
-    Link::new(&former, &next, 5_000).flow(5_000);
-    add(&former, "unreplicated", 1_001);
-    Link::new(&former, &eu, 1_002).flow(1_002);
-    next.begin_incarnation(origin(1, 1), at_ms(2_000).wall, at_ms(2_500).wall);
-    add(&next, "new", 2_001);
-    settle(&[&next, &eu], 6_000);
-    assert_eq!([&next, &eu].map(|store| run(store, "XLEN jobs", 6_002)), [[":3"], [":3"]]);
+    // The successor learns of the wrong time from an entry, or only from a watermark.
+    for (added, fed) in [(5_000, 1_000), (500, 5_000)] {
+        let (former, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+        let next = replica_among(&former, 2);
+        add(&former, "first", added);
+        Link::new(&former, &next, fed).flow(fed);
+        add(&former, "unreplicated", 1_001);
+        Link::new(&former, &eu, 1_002).flow(1_002);
+        next.begin_incarnation(origin(1, 1), at_ms(2_000).wall, at_ms(2_500).wall);
+        add(&next, "new", 2_001);
+        settle(&[&next, &eu], 6_000);
+        assert_eq!([&next, &eu].map(|store| run(store, "XLEN jobs", 6_002)), [[":3"], [":3"]], "added at {added}");
+    }
 }
