@@ -258,6 +258,11 @@ fn shape(args: &LabArgs) -> Result<Shape, UsageError> {
         _ if is_alone => 0,
         _ => args.gateways.unwrap_or(1),
     };
+    if gateways == 0 && !args.gateway_set.is_empty() {
+        return Err(UsageError(
+            "--gateway-set needs gateway processes, and this lab has none: use --node-set".to_owned(),
+        ));
+    }
     for (what, count) in [("nodes", regions.saturating_mul(nodes)), ("gateways", regions.saturating_mul(gateways))] {
         if count > limits::NODES_MAX {
             return Err(UsageError(format!("a lab has at most {} {what}, not {count}", limits::NODES_MAX)));

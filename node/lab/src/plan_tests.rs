@@ -79,6 +79,7 @@ fn impossible_layouts_are_refused_with_a_hint() {
         (&["--regions=a,b,c,d,e,f,g,h", "--primaries=2", "--replicas=0", "--gateways=7"], "would take 392"),
         (&["--regions=a", "--primaries=1", "--replicas=0"], "a single region must have several nodes"),
         (&["--regions=a", "--gateways=1"], "gateways join regions, and there is but one"),
+        (&["--regions=a", "--gateway-set=gateway.threads=2"], "needs gateway processes"),
         (&["--gateways=0"], "the gateways of a region of 4 nodes are processes of their own"),
         (&["--primaries=1", "--replicas=0", "--gateways=1"], "runs inside it: give --gateways embedded"),
     ] {
