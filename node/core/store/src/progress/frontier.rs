@@ -467,7 +467,9 @@ impl Matrix {
             let listed =
                 spoken_for.is_none().then(|| about.clone().filter_map(|seen| seen.listed(origin)).max()).flatten();
             let times = about.map(|seen| listed.map_or(seen.at(origin), |listed| seen.at(origin).min(listed)));
-            let times: Vec<_> = times.collect();
+            // A row with the end of time is from a node that has not heard yet that the origin has taken one of its slots.
+            let is_unaware = |time: &Time| *time == Time::MAX && spoken_for.is_some();
+            let times: Vec<_> = times.map(|time| if is_unaware(&time) { Time::ZERO } else { time }).collect();
             let (Some(least), Some(most)) = (times.iter().min().copied(), times.iter().max().copied()) else {
                 continue;
             };
@@ -721,6 +723,15 @@ mod tests {
         }
         matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(7, 0..100));
         assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(30), "covered as well");
+    }
+
+    #[test]
+    fn primary_that_has_not_heard_of_a_slot_move_holds_the_frontier_of_the_new_owner_back() {
+        let (mut matrix, own) = (two_regions(), seen(&[(origin(1, 0), 50), (origin(2, 0), 55)]));
+        for (reported, frontier) in [(u64::MAX, 0), (45, 45)] {
+            matrix.report(origin(2, 0), &seen(&[(origin(1, 0), reported), (origin(2, 0), 60)]));
+            assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(frontier));
+        }
     }
 
     #[test]
