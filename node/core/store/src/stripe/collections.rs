@@ -319,9 +319,9 @@ impl Stripe {
             collection.head.born = collection.head.named;
         }
         let stamp = collection.head.greatest();
-        let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time);
+        let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time || kind == Kind::Tombstone);
         if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {
-            self.collections.untidy.push_back((at, lapsed.unwrap_or(stamp.time)));
+            self.collections.untidy.push_back((at, lapsed.unwrap_or_default().max(stamp.time)));
         }
         let number = collection
             .is_large()

@@ -111,6 +111,24 @@ fn lapsed_field_waits_for_a_region_whose_stamps_are_ahead_of_its_clock() {
 }
 
 #[test]
+fn hash_whose_only_field_has_lapsed_waits_for_each_late_increment() {
+    let regions = regions_with(&["HSET h f 1", "HPEXPIRE h 99 FIELDS 1 f"]);
+    let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 150));
+    for ms in 150..170 {
+        links.iter_mut().for_each(|link| link.flow(ms));
+        tend(&regions[0], ms);
+        if ms == 155 {
+            assert_eq!(run(&regions[1], "HINCRBY h f 1", 90), [":2"]);
+        }
+    }
+    assert_eq!(regions[0].census().tombstones, 1);
+    assert_eq!(run(&regions[1], "HINCRBY h f 1", 91), [":3"]);
+    agree_on(&regions, 200, ":-2");
+    [2_000, 4_000, 6_000].into_iter().for_each(|ms| settle(&[&regions[0], &regions[1]], ms));
+    assert_eq!((regions[0].census().tombstones, regions[0].counters().refused_news), (0, 0));
+}
+
+#[test]
 fn change_of_a_field_that_was_forgotten_early_costs_no_other_field() {
     let [us, eu] = regions_with_a_late_change();
     us.settings().set_tombstone_budget(0);
