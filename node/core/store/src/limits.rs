@@ -152,9 +152,17 @@ pub const FILL_TOKEN_GRACE: Duration = Duration::from_secs(60);
 /// Keys with tokens that one hold of a stripe's lock examines for their end. Policy: continue next time.
 pub const FILL_TOKEN_VISITS: usize = 256;
 
+/// The marker of a collection that no other region has got yet keeps its members, while tombstones take less than one
+/// part in this many of their budget. Policy: the members are dropped.
+pub const KEPT_CREATIONS_SHARES: usize = 4;
+
 /// Tickets that the search for one victim handles, each in its own hold of a lock. Policy: the next value is evicted,
 /// however much it was used.
 pub const EVICTION_STEPS_MAX: usize = 1_024;
+
+/// Collections that the search for one victim passes over, because other regions need their changes. Each costs the copy
+/// of a leaf. Policy: the next value is evicted in any case.
+pub const EVICTION_SPARED_MAX: usize = 64;
 
 /// Values ahead of the frontier that eviction passes over in a row. Policy: the next one is evicted.
 pub const EVICTION_DEFERRALS_MAX: usize = 8;

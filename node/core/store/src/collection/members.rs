@@ -302,29 +302,31 @@ impl Members {
         self.large.is_some() || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time)
     }
 
-    /// Returns the latest change of the members that have writes both up to a time and after it.
+    /// Returns the latest change that cannot be [parted](Tally::last_across) from a write up to a time.
     pub(super) fn last_across(&self, time: Time) -> Option<Time> {
         let mut last = None;
         self.view().changes(&Place::default(), (time, 0), |members| {
             let across = members.filter(|member| member.oldest().time <= time && time < member.stamp.time);
-            last = last.max(across.map(|member| member.stamp.time).max());
+            last = last.max(across.filter_map(|member| Tally::of(Some(member)).last_across(time)).max());
             true
         });
         last
     }
 
-    /// Keeps only the members that were changed after a time, if they fit into an entry. Returns whether they do.
-    pub(super) fn keep_few_after(&mut self, time: Time) -> bool {
+    /// Returns a bound for the changes of members up to a time.
+    pub(super) fn latest_until(&self, time: Time) -> Time {
+        let changes = Leaf(&self.packed.0.bytes).members().map(|member| member.stamp.time);
+        if self.large.is_some() { time } else { changes.filter(|change| *change <= time).max().unwrap_or_default() }
+    }
+
+    /// Returns the members that were changed after a time, if they fit into an entry.
+    pub(super) fn few_after(&self, time: Time) -> Option<Self> {
         let mut kept = Self::new(self.shape);
         self.view().changes(&Place::default(), (time, 0), |members| {
             members.filter(|member| member.stamp.time > time).for_each(|member| _ = kept.set(member));
             kept.large.is_none()
         });
-        let fits = kept.large.is_none();
-        if fits {
-            self.become_these(kept);
-        }
-        fits
+        kept.large.is_none().then_some(kept)
     }
 
     /// Replaces what is known of a member. Returns whether it was live.

@@ -389,6 +389,11 @@ impl<'a> Stored<'a> {
         self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
     }
 
+    /// See [`Collection::is_needed_elsewhere`]. An eviction keeps all changes of a small collection.
+    pub(crate) fn is_needed_elsewhere(&self, settled: impl FnOnce() -> Time) -> bool {
+        self.large.is_some_and(|large| large.is_needed_elsewhere(settled()))
+    }
+
     /// Returns the last stamp of increments of a counter that a reset may take although they came after it.
     pub(crate) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
         Tally::of((self.shape() == Shape::Counter).then(|| self.view().member(b""))?).straddling(reset)

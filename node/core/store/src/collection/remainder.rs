@@ -11,6 +11,8 @@
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
 //! The exception is a sum that an eviction has kept whole.
 
+use std::iter::successors;
+
 use clock::{Stamp, Time};
 
 use super::{
@@ -21,22 +23,35 @@ use super::{
     piece::{Content, Extent},
 };
 
+/// The walks over a collection that look for a time which no share spans. Policy: all members are dropped.
+const OVERLAPS_MAX: usize = 4;
+
 impl Collection {
     /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
     /// `settled`, which is zero until a node that has started hears from all of them.
     ///
-    /// The later changes stay if they are few, and other regions may have more of the collection. A region that misses
-    /// one of them could not serve its own copy any more.
-    pub(crate) fn evict(&mut self, settled: Time) {
-        let (head, is_unknown, settled) = (&self.head, settled == Time::ZERO, settled.max(Time::ZERO.next()));
-        let has_older_part =
-            is_unknown || head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
-        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled)) {
+    /// The later changes stay if they are few. A region that misses one of them could not serve its own copy any more.
+    /// Those of a new collection stay only if the graveyard `has_room`: another region has rarely created it as well.
+    pub(crate) fn evict(&mut self, settled: Time, has_room: bool) {
+        let is_shared = has_room || settled == Time::ZERO || self.head.has_older_part(settled);
+        let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
+        let Some(kept) = (is_shared && head.cleared.time < settled).then(|| self.members.few_after(settled)).flatten()
+        else {
             return self.drop_members();
-        }
-        let head = &mut self.head;
+        };
+        // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
+        let missing = [head.cleared.time.next(), head.gone.time, head.dropped, head.missing()];
+        let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
+        self.members.become_these(kept);
         head.lacks.0.retain(|lacked| lacked.time > settled);
-        (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
+        (head.lost, head.dropped, head.copied) = (head.lost.max(lost), Time::ZERO, None);
+    }
+
+    /// Returns whether an [eviction](Self::evict) would drop changes without which other regions lose their older part.
+    pub(super) fn is_needed_elsewhere(&self, settled: Time) -> bool {
+        self.head.cleared.time < settled
+            && self.head.has_older_part(settled)
+            && self.members.few_after(settled).is_none()
     }
 
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
@@ -158,8 +173,8 @@ impl Collection {
         if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
             return;
         }
-        // A sum cannot be split.
-        let time = members.last_across(time).unwrap_or(time);
+        // A share cannot be split, and may reach into another one.
+        let time = successors(Some(time), |time| members.last_across(*time)).take(OVERLAPS_MAX).last().unwrap_or(time);
         if members.last_across(time).is_some() {
             return self.drop_members();
         }
@@ -170,6 +185,11 @@ impl Collection {
 }
 
 impl Head {
+    /// Returns whether other regions are known to hold a part. They have seen the changes up to `settled`.
+    fn has_older_part(&self, settled: Time) -> bool {
+        self.born.time <= settled || self.dropped > Time::ZERO || self.latest.0.len() > 1
+    }
+
     /// Returns whether something is missing here, whether readers are served or not.
     pub(crate) fn is_partial(&self) -> bool {
         self.dropped > Time::ZERO || self.is_lacking()

@@ -257,6 +257,18 @@ impl<'a> Tally<'a> {
         self.shares.iter().find(straddles).map(|share| share.last)
     }
 
+    /// Returns the time of the latest write that has to go if those up to a time are dropped, and may be fetched again.
+    /// Shares come back whole, and each by itself. An expiry or a drain ties them together.
+    pub(super) fn last_across(&self, time: Time) -> Option<Time> {
+        let is_drained = self.base.is_some_and(|base| base.is_bound()) || self.shares.iter().any(Share::is_touched);
+        if is_drained || self.ending.is_some() {
+            return self.latest().map(|latest| latest.time);
+        }
+        let begun =
+            self.shares.iter().filter(|share| share.cells.starts().next().is_some_and(|first| first.time <= time));
+        begun.map(|share| share.last.time).filter(|last| *last > time).max()
+    }
+
     /// Returns the stamp of the latest plain write or removal.
     pub(super) fn reset(&self) -> Option<Stamp> {
         self.base.map(|base| base.stamp)

@@ -16,6 +16,8 @@ pub enum Eviction {
     Dropped,
     /// No value was found within the limit of one attempt, but the stripe has some.
     NotYet,
+    /// The value that was found stays, since other regions need its changes.
+    Spared,
     /// The stripe holds no value that the policy allows to be dropped.
     NothingToDrop,
 }

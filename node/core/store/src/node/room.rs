@@ -7,7 +7,7 @@ use clock::Time;
 use super::Store;
 use crate::{
     eviction::Eviction,
-    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE},
+    limits::{ENTRY_BYTES_MIN, EVICTION_SPARED_MAX, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE},
     settings::Usage,
 };
 
@@ -86,6 +86,7 @@ impl Store {
             match stripe.try_eviction(now, steps >= EVICTION_STEPS_MAX) {
                 Eviction::Dropped => (hopeless, steps) = (0, 0),
                 Eviction::NotYet => steps += 1,
+                Eviction::Spared => steps += EVICTION_STEPS_MAX / EVICTION_SPARED_MAX,
                 Eviction::NothingToDrop => hopeless |= 1 << index,
             }
             if hopeless.count_ones() as usize == self.stripes() {

@@ -31,6 +31,12 @@ impl Stripe {
     /// As [`evict_one`](Self::evict_one). If the caller `insists`, it has tried for long, and any value will do.
     pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
         let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
+        if let Some((at, handle)) =
+            choice.ok().filter(|(at, handle)| !insists && self.is_needed_elsewhere(*at, *handle))
+        {
+            self.with_evictor(|evictor, values| evictor.note_new_value(values, at, handle));
+            return Eviction::Spared;
+        }
         if let Ok((at, handle)) = choice {
             if self.settings.usage() != Usage::Queues {
                 self.settings.use_clock.note_eviction(self.heap.block_size(handle), self.settings.max_memory(), now);
@@ -39,6 +45,13 @@ impl Stripe {
         }
         self.publish();
         choice.err().unwrap_or(Eviction::Dropped)
+    }
+
+    /// Returns whether other regions would lose a collection if it were evicted here now.
+    fn is_needed_elsewhere(&self, at: Address, handle: Handle) -> bool {
+        let held = Entry::at(&self.heap, handle);
+        let shared = self.stored(held).filter(|_| self.sharing(held.key()) == Sharing::Regions);
+        shared.is_some_and(|stored| stored.is_needed_elsewhere(|| self.settled(at.slot)))
     }
 
     /// Drops the value of a key as if the policy had chosen it. Returns whether there was one.

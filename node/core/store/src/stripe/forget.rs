@@ -9,7 +9,7 @@ use super::Stripe;
 use crate::{
     collection::{Sharing, Stored},
     graveyard::Grave,
-    limits::{SPARED_BUDGET_SHARES, SPARED_FORGOTTEN_AT_ONCE},
+    limits::{KEPT_CREATIONS_SHARES, SPARED_BUDGET_SHARES, SPARED_FORGOTTEN_AT_ONCE},
     memory::{Entry, Handle},
     progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
@@ -90,8 +90,10 @@ impl Stripe {
         let key = held.key().to_vec();
         if held.is_collection() {
             let settled = (self.sharing(&key) == Sharing::Regions).then(|| self.settled(at.slot));
+            let has_room =
+                self.settings.tombstone_bytes() < self.settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES;
             return self.change_collection(at, &key, |collection| match settled {
-                Some(settled) => collection.evict(settled),
+                Some(settled) => collection.evict(settled, has_room),
                 None => collection.drop_members(),
             });
         }
@@ -173,7 +175,7 @@ impl Stripe {
     }
 
     /// Returns a time up to which every region has seen a slot.
-    fn settled(&self, slot: Slot) -> Time {
+    pub(super) fn settled(&self, slot: Slot) -> Time {
         let of_giver = if self.is_covered(slot) { Time::MAX } else { self.table(slot).giver_frontier };
         self.settings.frontier().min(of_giver).min(self.arrived(slot))
     }

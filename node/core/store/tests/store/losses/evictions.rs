@@ -1,9 +1,9 @@
 //! A region that evicts a collection costs the others no member that they hold, and no reader gets a part of it.
 
-use node_store::{Intake, Seen, Store};
+use node_store::{EvictionPolicy, Intake, Seen, Store};
 
 use super::{Link, ask, evict, members, node, run, send_all, settle, settle_and_ask, tend};
-use crate::support::{at_ms, origin, parcel::Parcel};
+use crate::support::{at_ms, nodes::replica_among, origin, parcel::Parcel};
 
 #[test]
 fn set_that_its_writer_has_evicted_before_sending_a_change_is_fetched_from_a_third_region() {
@@ -179,4 +179,57 @@ fn set_stays_although_a_region_that_has_restarted_during_a_cut_adds_to_it_and_ev
     evict(&eu, "{t}k", 2_001);
     let ms = settle_and_ask(&[&eu, &us], 3_000);
     assert_eq!(members(&us, ms), ["a", "b", "c"]);
+}
+
+#[test]
+fn set_that_both_sides_of_a_cut_have_created_stays_although_one_evicts_it() {
+    for [us_ms, eu_ms] in [[5, 6], [6, 5]] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        settle(&[&us, &eu], 2);
+        run(&us, "SADD {t}k a b", us_ms);
+        run(&eu, "SADD {t}k c", eu_ms);
+        evict(&eu, "{t}k", 7);
+        let ms = settle_and_ask(&[&eu, &us], 10);
+        assert_eq!(members(&us, ms), ["a", "b", "c"]);
+    }
+}
+
+#[test]
+fn set_with_many_changes_of_a_cut_is_evicted_last() {
+    for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu, EvictionPolicy::AllKeysS3Fifo] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        eu.settings().set_policy(policy);
+        run(&us, "SADD {t}k old", 1);
+        settle(&[&us, &eu], 2);
+        let added: Vec<_> = (0..500).map(|number| number.to_string()).collect();
+        run(&eu, &format!("SADD {{t}}k {}", added.join(" ")), 5);
+        eu.settings().set_limits(1 << 30, eu.settings().used_bytes() + 400_000);
+        for number in 0..2_000 {
+            eu.make_room(at_ms(10 + number).wall).unwrap();
+            run(&eu, &format!("SET other:{number} {}", "v".repeat(1_000)), 10 + number);
+            (0..3).for_each(|_| _ = run(&eu, &format!("STRLEN other:{number}"), 10 + number));
+        }
+        assert!(eu.counters().evicted > 1_000, "{policy:?}");
+        Link::new(&eu, &us, 3_000).flow(3_000);
+        assert_eq!(run(&us, "SCARD {t}k", 3_000), [":501"], "{policy:?}");
+
+        eu.settings().set_limits(1 << 30, 1);
+        _ = eu.make_room(at_ms(3_001).wall);
+        assert_eq!(eu.census().values, 0, "the limit holds under {policy:?}");
+    }
+}
+
+#[test]
+fn evicted_set_hides_no_copy_that_is_behind_the_frontier_and_has_all_members() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu, &asia], 2);
+    let successor = replica_among(&us, 3);
+    Link::new(&us, &successor, 4).flow(4);
+    settle(&[&us, &eu, &asia], 10);
+    run(&eu, "SADD {t}k new", 20);
+    evict(&eu, "{t}k", 21);
+    successor.begin_incarnation(origin(1, 1), at_ms(30).wall, at_ms(30).wall);
+    send_all(&eu, &successor, 31);
+    assert_eq!(members(&successor, 31), ["new", "old"]);
 }

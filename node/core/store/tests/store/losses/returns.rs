@@ -87,6 +87,19 @@ fn increments_made_meanwhile_count_after_a_delete_of_the_older_ones() {
 }
 
 #[test]
+fn increments_made_meanwhile_count_if_the_older_ones_may_only_be_evicted() {
+    for hears_first in [false, true] {
+        let regions @ [us, eu, asia] = &regions(&["INCRBY {t}n 100", "SADD {t}other a"]);
+        [us, eu].into_iter().for_each(|store| evict(store, "{t}other", 5));
+        remove(regions);
+        run(us, "DEL {t}n", 10);
+        run(asia, "INCRBY {t}n 7", 20);
+        let ms = add_again(regions, hears_first);
+        assert_eq!(everywhere(regions, "GET {t}n", ms), ["7"]);
+    }
+}
+
+#[test]
 fn last_writes_that_reached_one_region_without_a_watermark_do_not_come_back() {
     for hears_first in [false, true] {
         let regions @ [us, _, asia] = &regions(&["SADD {t}k a"]);
