@@ -62,9 +62,12 @@ impl Stripe {
             let is_fold = stored.shape().is_patched() && is_value && record.stamp == head.written();
             // Finality: a delete is forgotten, a repeated patch leaves a head, and the fold of that patch follows.
             if is_fold && !(was_hidden && record.stamp < head.gone) {
+                // Agreement: a copy of this node folds its own patches, which gives what readers have got here.
+                let is_other = was_hidden
+                    || entry.and_then(|held| self.as_string(held)).is_none_or(|held| held.state != record.state);
                 self.install_anew(at, found, record, now)?;
                 self.end_lack(at.slot, record.key);
-                if was_hidden {
+                if is_other {
                     self.note_regained(at, now);
                 }
                 return Ok(Outcome::Applied);

@@ -121,7 +121,8 @@ impl Collection {
         }
         let (head, base) = (&self.head, piece.head.base);
         // Had the write been a `SET`, it would be the base here.
-        let is_here = || head.latest.covers(base) && (witness.is_copy() || witness.is_settled(base));
+        let has_arrived = || witness.is_settled(base) || witness.has_all_until(base.time);
+        let is_here = || head.latest.covers(base) && (witness.is_copy() || has_arrived());
         let is_fold = self.members.shape == piece.shape && base > head.base.max(head.cleared) && is_here();
         let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
         let has_all = || {
