@@ -406,11 +406,18 @@ impl Cut<'_> {
         taken.next.map(|next| (next, is_all))
     }
 
+    /// Returns whether a member belongs to a change that is partly missing here, and that another feed will bring. The
+    /// consumer is not told of that lack, so its readers would get a part of the change.
+    #[cold]
+    fn is_fragment(&self, head: &Head, member: Member<'_>) -> bool {
+        head.lacks.covers(member.stamp) && !member.has_write(self.speaks_for)
+    }
+
     fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
         let (mut taken, mut looks) = (Taken { leaf: Vec::with_capacity(USUAL_BYTES), ..Taken::default() }, 0);
         let take = |members: Unpacking<'_>| {
             let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
-            for member in members.filter(is_wanted) {
+            for member in members.filter(is_wanted).filter(|member| self.is_whole || !self.is_fragment(head, *member)) {
                 let is_for_older = !self.is_current && !member.tally.is_empty();
                 match is_for_older.then(|| Tally::of(Some(member)).without_taken(stored.shape())).flatten() {
                     Some(written) => leaf::append(&mut taken.leaf, &written.member(&member.name)),

@@ -238,7 +238,13 @@ impl Witness for Knowledge<'_> {
             let is_member = stripe.members() & bit(origin.region()) != 0;
             let is_forgotten_early = stripe.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
             // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
-            let heard = if is_member && !is_forgotten_early { Time::ZERO } else { stripe.heard.at(slot, origin) };
+            let forgotten = match (is_member, is_forgotten_early) {
+                (true, false) => Time::ZERO,
+                // Agreement: no watermark will cover the last writes of a region that stays away.
+                (true, true) => stripe.graveyard.forgotten.at(slot, origin),
+                (false, _) => Time::MAX,
+            };
+            let heard = stripe.heard.at(slot, origin).min(forgotten);
             let of_others = stripe.seen.at(slot, origin).max(heard);
             Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
         };

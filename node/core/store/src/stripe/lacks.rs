@@ -56,6 +56,8 @@ struct Lack {
     preferred: u64,
     /// The bit of the region of `part`, until it is asked.
     unasked: u64,
+    /// The regions that have sent a copy since the key was last noted, and have no more of it than this node.
+    exhausted: u64,
     attempts: u8,
     /// When the last attempt was made, or else the key was noted.
     since: Time,
@@ -162,8 +164,9 @@ impl Stripe {
             self.lacks.bytes += Lacks::bytes_of(key);
             self.settings.lacking.fetch_add(1, Relaxed);
             let writer = bit(part.origin.region());
-            Lack { life, part, expiry, preferred: writer, unasked: writer, attempts: 0, since: now }
+            Lack { life, part, expiry, preferred: writer, unasked: writer, exhausted: 0, attempts: 0, since: now }
         });
+        known.exhausted = 0;
         if (life, part) > (known.life, known.part) {
             (known.life, known.part, known.expiry) = (life, part, expiry);
         }
@@ -174,6 +177,15 @@ impl Stripe {
         let lack = self.lacks.keys.get(&(slot, record.key.into()));
         if record.state != State::Evicted && lack.is_some_and(|lack| lack.life <= record.stamp) {
             self.end_lack(slot, record.key);
+        }
+    }
+
+    /// Notes that a region has no more of a remainder than this node. If it gets more, it sends that to all.
+    pub(super) fn note_exhausted(&mut self, slot: Slot, key: &[u8], region: RegionId) {
+        let Some(lack) = self.lacks.keys.get_mut(&(slot, key.into())) else { return };
+        lack.exhausted |= bit(region);
+        if self.settings.peers() & !lack.exhausted == 0 {
+            self.end_lack(slot, key);
         }
     }
 

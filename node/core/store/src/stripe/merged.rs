@@ -64,7 +64,13 @@ impl Stripe {
         }
         let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
         if !merged.has_changed && !has_ended_copy {
+            let is_level = collection.head.dropped > Time::ZERO && collection.head.dropped == content.head.dropped;
+            let is_all =
+                is_level && content.is_whole() && !merged.is_copying && !merged.wants_copy && !before.was_lacking;
             self.leave_open(open);
+            if let Some(region) = arrival.sender.region.filter(|_| is_all) {
+                self.note_exhausted(at.slot, key, region);
+            }
             return Ok(Outcome::Stale);
         }
         let head = &mut collection.head;

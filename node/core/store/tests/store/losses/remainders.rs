@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use node_store::{EvictionPolicy, Store, Vocabulary};
+use clock::{Stamp, Time};
+use node_store::{Asker, EvictionPolicy, Store, Vocabulary};
 
-use super::{Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask};
+use super::{Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::at_ms;
 
 /// Returns three regions that hold what these commands write.
@@ -169,4 +170,39 @@ fn readers_get_no_part_of_a_copy_that_has_begun_during_another_one() {
     let mut shown = BTreeSet::new();
     while !link.step(at_ms(9), 1, || _ = shown.insert(run(&small, "SCARD k", 9).concat())) {}
     assert!(shown.contains(":2002") && shown.iter().all(|it| [":1", ":2", ":2002"].contains(&&**it)), "{shown:?}");
+}
+
+#[test]
+fn region_stops_asking_for_the_rest_once_all_others_have_sent_the_same_remainder() {
+    let [us, eu, asia] = regions(&["SADD {t}k old"]);
+    [&us, &eu, &asia].iter().for_each(|store| evict(store, "{t}k", 5));
+    run(&us, "SADD {t}k new", 6);
+    settle(&[&us, &eu, &asia], 7);
+    let (at, stamp) = (eu.address(b"{t}k"), Stamp { time: at_ms(6).wall, origin: us.origin() });
+    assert!(eu.lock(eu.stripe_of(at.slot)).ask_for_collection(
+        at,
+        b"{t}k",
+        stamp,
+        stamp.origin.region(),
+        at_ms(10).wall
+    ));
+    let asks = |ms| Asker::new(at_ms(0).wall).poll(&eu, stamp.origin.region(), |_| true, at_ms(ms).wall).len();
+    ask(&eu, &us, 10_000);
+    assert_eq!(asks(20_000), 1);
+    ask(&eu, &asia, 30_000);
+    assert_eq!((asks(40_000), members(&eu, 40_000)), (0, vec!["new".to_owned()]));
+}
+
+#[test]
+fn node_without_a_frontier_folds_its_patches_when_it_hears_of_the_fold() {
+    let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    eu.settings().set_frontier_limit(Time::ZERO);
+    let mut links = links(&[&us, &eu], 1);
+    for bit in 0..20 {
+        let ms = 1 + 500 * bit;
+        run(&us, &format!("SETBIT {{t}}k {} 1", 100 * bit), ms);
+        (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms + 1)));
+        assert_eq!(run(&eu, "BITCOUNT {t}k", ms + 1), [format!(":{}", bit + 1)]);
+        tend(&us, ms + 1);
+    }
 }
