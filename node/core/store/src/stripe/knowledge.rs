@@ -188,7 +188,9 @@ impl Witness for Knowledge<'_> {
     }
 
     fn is_settled(&self, stamp: Stamp) -> bool {
-        stamp.time <= self.stripe.settings.frontier()
+        // Finality: the frontier has not waited for a region that returns.
+        let is_newcomer = |region| self.stripe.is_newcomer(self.slot, region);
+        stamp.time <= self.stripe.settings.frontier() && !self.sender.region.is_some_and(is_newcomer)
     }
 
     fn has_seen(&self, stamp: Stamp) -> bool {

@@ -24,6 +24,10 @@ impl Collection {
             let first = piece.leaf.members().map(Member::oldest).find(|first| first.time == before.lost);
             first.into_iter().for_each(|first| self.head.lack(first));
         }
+        if before.is_lacking() && before.base < self.head.base && self.head.base <= self.head.gone {
+            // Agreement: a fold ends the lack of its patches, and the floor would take its base for a removed one.
+            self.head.lack(self.head.base);
+        }
         self.await_creation(piece, witness);
         if witness.is_copy() && !piece.can_vouch() {
             self.head.hide_remainder();

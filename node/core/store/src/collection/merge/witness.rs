@@ -10,7 +10,8 @@ pub(crate) trait Witness {
     fn breaks(&self, rule: Sabotage) -> bool;
     /// Returns whether the receiver copies the source, and so holds what the source holds.
     fn is_copy(&self) -> bool;
-    /// Returns whether a stamp lies behind the frontier. A copy has that from its original, which may have forgotten it.
+    /// Returns whether the frontier shows that the source has seen a stamp. A copy has the frontier of its original, which
+    /// may have forgotten the stamp.
     fn is_settled(&self, stamp: Stamp) -> bool;
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     fn has_seen(&self, stamp: Stamp) -> bool;

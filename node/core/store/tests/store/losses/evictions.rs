@@ -74,6 +74,9 @@ fn write_to_a_key_that_lacks_an_evicted_write_keeps_the_later_ones() {
         let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
         settle(&[&us, &eu, &asia], 0);
         run(&asia, evicted, 5);
+        // With more room, the marker would keep the write.
+        (0..100).for_each(|number| _ = run(&asia, &format!("DEL other:{number}"), 5));
+        asia.settings().set_tombstone_budget(2 * asia.settings().tombstone_bytes());
         evict(&asia, "k", 6);
         run(&us, later, 7);
         [&asia, &us].into_iter().for_each(|from| Link::new(from, &eu, 8).flow(8));
