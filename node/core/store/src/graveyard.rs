@@ -23,7 +23,7 @@
 //!
 //! A collection that has lost its last member is not deleted, but its trace would say so. That would cost the other side
 //! of a cut the jobs in a queue that has run empty here. So such entries are *spared* in a second queue, within a share
-//! of the budget.
+//! of the budget. So are the changes that an eviction has kept of a collection which other regions hold.
 
 use std::collections::VecDeque;
 

@@ -186,7 +186,7 @@ impl Collection {
 
 impl Head {
     /// Returns whether other regions are known to hold a part. They have seen the changes up to `settled`.
-    fn has_older_part(&self, settled: Time) -> bool {
+    pub(crate) fn has_older_part(&self, settled: Time) -> bool {
         self.born.time <= settled || self.dropped > Time::ZERO || self.latest.0.len() > 1
     }
 

@@ -236,14 +236,19 @@ impl Stripe {
         }
     }
 
-    /// Forgets an entry for lack of room, unless it is a collection that has only lost its last member.
+    /// Forgets an entry for lack of room, unless its trace would cost other regions their members. That holds for a
+    /// collection that has only lost its last member, and for the changes that an eviction has kept of an older one.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
         let entry = Entry::at(&self.heap, handle);
-        let is_emptied = |stored: &Stored<'_>| {
+        let is_needed = |stored: &Stored<'_>| {
             let head = stored.head();
-            head.written() > head.cleared && !head.is_lacking() && stored.view().is_empty()
+            if head.is_lacking() {
+                stored.view().len() + stored.removed() > 0 && head.has_older_part(self.settled(grave.slot))
+            } else {
+                head.written() > head.cleared && stored.view().is_empty()
+            }
         };
-        let bytes = self.stored(entry).filter(is_emptied).map(|it| entry.key().len() + entry.length() + it.bytes());
+        let bytes = self.stored(entry).filter(is_needed).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
                 self.graveyard.spare(grave, bytes);

@@ -236,3 +236,22 @@ fn evicted_set_hides_no_copy_that_is_behind_the_frontier_and_has_all_members() {
     send_all(&eu, &successor, 31);
     assert_eq!(members(&successor, 31), ["new", "old"]);
 }
+
+#[test]
+fn evicted_changes_of_a_cut_outlast_the_markers_of_many_strings() {
+    for (change, expected) in [("SADD {t}k c", &["a", "b", "c"][..]), ("SREM {t}k a", &["b"])] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        run(&us, "SADD {t}k a b", 1);
+        settle(&[&us, &eu], 2);
+        eu.settings().set_tombstone_budget(64 << 10);
+        run(&eu, change, 5);
+        evict(&eu, "{t}k", 6);
+        for key in (0..3_000).map(|number| format!("{{t}}other:{number}")) {
+            run(&eu, &format!("SET {key} value"), 7);
+            evict(&eu, &key, 7);
+        }
+        assert!(eu.counters().forgotten_early > 1_000);
+        let ms = settle_and_ask(&[&eu, &us], 10);
+        assert_eq!(members(&us, ms), expected);
+    }
+}
