@@ -135,8 +135,12 @@ impl World {
             // The time of a removal that was forgotten early is unknown.
             let is_in_doubt =
                 self.forgets_early && is_hash(key) && writes.clone().any(|it| it.what == What::Reset && it.bit == 0);
-            // Doubt about a key leaves its later shares as a remainder, like its later members.
-            let is_left_out = self.forgets_early && value != 0 && !has_older;
+            // Doubt about a key leaves its later shares as a remainder, like its later members. No share is split.
+            let is_continued = write.what == What::Add
+                && writes.clone().any(|it| {
+                    it.stamp.origin == write.stamp.origin && it.before & write.bit != 0 && value & it.bit != 0
+                });
+            let is_left_out = self.forgets_early && value != 0 && !has_older && !is_continued;
             if is_claimed(write) && !is_ended && !is_taken && !is_in_doubt && !is_left_out {
                 return Err(format!("region {id} has seen {write:x?} and serves {value:x}"));
             }
