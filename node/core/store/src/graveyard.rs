@@ -23,7 +23,8 @@
 //!
 //! A collection that has lost its last member is not deleted, but its trace would say so. That would cost the other side
 //! of a cut the jobs in a queue that has run empty here. So such entries are *spared* in a second queue, within a share
-//! of the budget. So are the changes that an eviction has kept of a collection which other regions hold.
+//! of the budget. So are the changes that an eviction has kept of a collection which other regions hold, while there
+//! is room: its policy allows the loss of that key, and may not allow the loss of a queue.
 
 use std::collections::VecDeque;
 
@@ -128,18 +129,18 @@ impl Graveyard {
         self.queue.pop_front()
     }
 
-    /// Spares a grave that was taken out. Its entry has this size.
-    pub(super) fn spare(&mut self, grave: Grave, bytes: usize) {
-        self.spared.push_back((grave, bytes + SPARED_BYTES));
-        self.spared_bytes += bytes + SPARED_BYTES;
+    /// Spares a grave that was taken out. Its entry has this size. One that `yields` goes before all others.
+    pub(super) fn spare(&mut self, grave: Grave, bytes: usize, yields: bool) {
+        self.spared.insert(if yields { 0 } else { self.spared.len() }, (grave, bytes + SPARED_BYTES));
+self.spared_bytes += bytes + SPARED_BYTES;
     }
 
-    /// Returns the oldest grave that is spared, and the bytes of all.
-    pub(super) fn oldest_spared(&self) -> Option<(Grave, usize)> {
+    /// Returns the spared grave that goes next, and the bytes of all.
+    pub(super) fn next_spared(&self) -> Option<(Grave, usize)> {
         self.spared.front().map(|(grave, _)| (*grave, self.spared_bytes))
     }
 
-    pub(super) fn drop_oldest_spared(&mut self) {
+    pub(super) fn drop_next_spared(&mut self) {
         self.spared_bytes -= self.spared.pop_front().map_or(0, |(_, bytes)| bytes);
         if self.spared.is_empty() {
             self.spared = VecDeque::new();

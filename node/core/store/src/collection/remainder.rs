@@ -20,11 +20,10 @@ use super::{
     head::{Head, just_before, last_at},
     leaf::Member,
     merge::{Merged, Witness},
+ order::Place,
     piece::{Content, Extent},
 };
-
-/// The walks over a collection that look for a time which no share spans. Policy: all members are dropped.
-const OVERLAPS_MAX: usize = 4;
+use crate::limits::SHARE_OVERLAPS_MAX;
 
 impl Collection {
     /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
@@ -69,7 +68,22 @@ impl Collection {
         if time == Time::MAX { self.drop_members() } else { self.drop_until(self.head.missing()) }
     }
 
-    /// Serves the members that a doubt has left as a remainder. Returns whether there are any.
+    /// Drops the members that the missing writes may have ended, if there are later ones. Returns whether it has. Only
+    /// those up to `spare` may go: a copy from another region would not bring back the others.
+    pub(crate) fn drop_before_missing(&mut self, spare: Time) -> bool {
+        let (missing, mut is_needed) = (self.head.missing(), false);
+        self.members.view().changes(&Place::default(), (spare, 0), |mut members| {
+            is_needed |= members.any(|member| spare < member.stamp.time && member.oldest().time <= missing);
+            !is_needed
+        });
+        let drops = !is_needed && missing < self.head.top.time;
+        if drops {
+            self.drop_until(missing);
+        }
+        drops
+    }
+
+    /// Serves the members that a loss has left as a remainder. Returns whether there are any.
     pub(crate) fn serve_rest(&mut self) -> bool {
         let is_left = !self.members.view().is_empty() && self.head.is_lacking();
         if is_left {
@@ -174,7 +188,7 @@ impl Collection {
             return;
         }
         // A share cannot be split, and may reach into another one.
-        let time = successors(Some(time), |time| members.last_across(*time)).take(OVERLAPS_MAX).last().unwrap_or(time);
+        let time = successors(Some(time), |time| members.last_across(*time)).take(SHARE_OVERLAPS_MAX).last().unwrap_or(time);
         if members.last_across(time).is_some() {
             return self.drop_members();
         }

@@ -251,30 +251,30 @@ impl Stripe {
         let bytes = self.stored(entry).filter(is_needed).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
-                self.graveyard.spare(grave, bytes);
+                self.graveyard.spare(grave, bytes, entry.kind() == Kind::Evicted);
                 self.collect_spared(SPARED_FORGOTTEN_AT_ONCE);
             }
             None => self.forget(grave.slot, handle),
         }
     }
 
-    /// Forgets spared entries that the frontier has passed, and the oldest ones beyond their share of the budget.
+    /// Forgets spared entries that the frontier has passed, and those beyond their share of the budget.
     /// Returns whether there may be more to do.
     fn collect_spared(&mut self, items_max: usize) -> bool {
         for _ in 0..items_max {
-            let Some((grave, bytes)) = self.graveyard.oldest_spared() else { return false };
+            let Some((grave, bytes)) = self.graveyard.next_spared() else { return false };
             let buried = self.buried(grave);
             let waits = |handle| !self.is_forgettable(grave.slot, Entry::at(&self.heap, handle).newest().time);
             if buried.is_some_and(waits) && bytes <= self.spared_bytes_max() {
                 return false;
             }
-            self.graveyard.drop_oldest_spared();
+            self.graveyard.drop_next_spared();
             if let Some(handle) = buried.filter(|handle| !self.is_awaited(grave.slot, *handle)) {
                 self.forget(grave.slot, handle);
             }
             self.publish();
         }
-        self.graveyard.oldest_spared().is_some()
+        self.graveyard.next_spared().is_some()
     }
 
     /// Returns this stripe's part of the budget for spared entries.

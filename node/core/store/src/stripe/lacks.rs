@@ -207,6 +207,11 @@ impl Stripe {
         self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.may_stamp(slot)
     }
 
+    /// Returns whether other regions are being asked for a key.
+    pub fn is_asking(&self, slot: Slot, key: &[u8]) -> bool {
+        self.lacks.contains(slot, key)
+    }
+
     /// Stops asking for the keys of a slot.
     pub(super) fn clear_lacks(&mut self, slot: Slot) {
         let keys: Vec<Box<[u8]>> = self.lacks.of_slot(slot).map(|(key, _)| key.into()).collect();

@@ -8,7 +8,7 @@ use crate::{
     collection::{Collection, Head, Merged},
     limits::COPY_PAUSE_MAX,
     memory::{HeapFull, Item},
-    records::{Address, Expiry, Outcome},
+    records::{Address, Clash, Expiry, Outcome},
 };
 
 /// A collection before a merge.
@@ -39,9 +39,8 @@ impl Stripe {
         merged: &mut Merged,
     ) -> Result<Outcome, HeapFull> {
         let collection = &mut *open.collection;
-        let may_serve = arrival.sender.source == Source::Region && self.may_stamp(at.slot);
-        if merged.doubted > Time::ZERO && may_serve && self.fetches(key, now) && collection.serve_rest() {
-            (merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
+        if collection.head.is_lacking() && self.outlives_loss(arrival, collection, before, merged) {
+(merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
         }
         if collection.head.is_lacking()
             && self.fetches(key, now)
@@ -82,6 +81,33 @@ impl Stripe {
         self.follow_lack(arrival, head, before, merged);
         self.note_hidden(arrival, head.is_lacking(), before, merged);
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
+    }
+
+    /// Makes a remainder of the members that are later than a doubt, or than a write that the source has evicted before
+    /// it was sent. Returns whether there are any.
+    ///
+    /// A write stays: no copy may ever come, and a hidden collection is forgotten with all its members.
+    #[cold]
+    fn outlives_loss(
+        &mut self,
+        &Arrival { at, key, content, sender, now }: &Arrival<'_>,
+        collection: &mut Collection,
+        before: &Before,
+        merged: &Merged,
+    ) -> bool {
+        if sender.source != Source::Region || !self.may_stamp(at.slot) || !self.fetches(key, now) {
+            return false;
+        }
+        if merged.doubted > Time::ZERO {
+            return collection.serve_rest();
+        }
+        let lost = collection.head.lacks.greatest();
+        if !(before.was_value && merged.has_new_lack && content.head.lacks.covers(lost) && content.head.is_lacking()) {
+            return false;
+        }
+        self.note_conflict(key, (Clash::Eviction, before.greatest, lost), now);
+        let spare = if self.settings.peers().count_ones() > 1 { self.settled(at.slot) } else { Time::MAX };
+        collection.drop_before_missing(spare) && collection.serve_rest()
     }
 
     /// Returns whether the nodes that copy this one may have dropped a collection that is served here now. They cannot

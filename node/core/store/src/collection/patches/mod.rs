@@ -127,7 +127,8 @@ impl Collection {
         let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
         let has_all = || {
             let is_complete = witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
-            is_complete && head.dropped <= piece.head.dropped.max(base.time) || piece.base().is_some()
+            // A write stays: a remainder has nothing to fold up to its time, and an empty base would replace the real one.
+            is_complete && head.dropped < base.time || piece.base().is_some()
         };
         if is_fold && is_served() && has_all() && !self.members.view().is_empty() {
             self.rebase(base, Image::until(self.members.view(), base).bytes());
@@ -163,6 +164,8 @@ impl Collection {
             self.head.lack(base);
             merged.has_new_lack |= self.head.lacks != known;
             merged.shows_use = true;
+        } else {
+            merged.wants_copy |= base > before.base;
         }
     }
 

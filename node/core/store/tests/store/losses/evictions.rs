@@ -255,3 +255,55 @@ fn evicted_changes_of_a_cut_outlast_the_markers_of_many_strings() {
         assert_eq!(members(&us, ms), expected);
     }
 }
+
+#[test]
+fn members_after_a_write_that_its_region_has_evicted_in_a_cut_stay() {
+    let many: Vec<_> = (0..500).map(|number| number.to_string()).collect();
+    let large = format!("SADD {{t}}k {}", many.join(" "));
+    for (count, lost) in [2, 3].into_iter().flat_map(|n| [(n, vec!["DEL {t}k", "SADD {t}k new"]), (n, vec![&large])]) {
+        let regions: Vec<_> = (1..=count).map(|id| node(id, count, 100)).collect();
+        let regions: Vec<_> = regions.iter().collect();
+        let (small, large) = (regions[0], regions[1]);
+        run(large, "SADD {t}k old", 1);
+        settle(&regions, 2);
+        lost.iter().for_each(|line| _ = run(small, line, 5));
+        evict(small, "{t}k", 6);
+        run(large, "SADD {t}k later", 7);
+        let ms = settle_and_ask(&regions, 10);
+        regions.iter().for_each(|store| assert_eq!(members(store, ms), ["later"], "{count} regions"));
+        assert_eq!(large.counters().conflicts, 1, "the loss is reported");
+    }
+}
+
+#[test]
+fn unsent_members_wait_for_the_third_region_that_has_an_evicted_write() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 2);
+    let many: Vec<_> = (0..500).map(|number| number.to_string()).collect();
+    run(&us, "SADD {t}k earlier", 4);
+    run(&eu, &format!("SADD {{t}}k {}", many.join(" ")), 5);
+    Link::new(&eu, &asia, 6).flow(6);
+    evict(&eu, "{t}k", 6);
+    run(&us, "SADD {t}k later", 7);
+    let ms = settle_and_ask(&[&eu, &us, &asia], 10);
+    assert_eq!([&us, &asia].map(|store| run(store, "SCARD {t}k", ms)), [[":502"]; 2]);
+}
+
+#[test]
+fn evicted_changes_do_not_push_out_a_queue_that_has_run_empty() {
+    let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    let sets = || (0..2_000).map(|number| format!("{{t}}set:{number}"));
+    sets().for_each(|key| _ = run(&us, &format!("SADD {key} a"), 1));
+    run(&us, "RPUSH {t}queue done", 1);
+    settle(&[&us, &eu], 2);
+    run(&us, "RPUSH {t}queue waiting", 5);
+    run(&eu, "LPOP {t}queue", 6);
+    eu.settings().set_tombstone_budget(64 << 10);
+    for key in sets() {
+        run(&eu, &format!("SADD {key} b"), 7);
+        evict(&eu, &key, 7);
+    }
+    assert!(eu.counters().forgotten_early > 1_000);
+    let ms = settle_and_ask(&[&eu, &us], 10);
+    assert_eq!(run(&us, "LRANGE {t}queue 0 -1", ms), ["waiting"]);
+}

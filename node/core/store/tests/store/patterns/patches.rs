@@ -195,6 +195,20 @@ fn fold_waits_for_an_append_that_was_made_without_knowing_its_patches() {
     }
 }
 
+#[test]
+fn remainder_fetches_the_value_that_it_has_dropped_and_does_not_take_it_for_a_fold() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    settle(&[us, eu], 1);
+    run(us, "SET k base", 5);
+    Link::new(us, eu, 6).flow(6);
+    evict(eu, "k", 7);
+    run(eu, "APPEND k +eu", 8);
+    run(us, "APPEND k +us", 9);
+    Link::new(us, eu, 10).flow(10);
+    let ms = settle_and_ask(&[us, eu], 11);
+    assert_eq!([us, eu].map(|store| run(store, "GET k", ms)), [["base+eu+us"]; 2]);
+}
+
 /// The keys, and whether one server gives the right result. It does not if appends meet other patches.
 const KEYS: [(&str, bool); 4] = [("bits", true), ("sketch", true), ("log", true), ("mixed", false)];
 
