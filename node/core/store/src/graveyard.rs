@@ -132,7 +132,7 @@ impl Graveyard {
     /// Spares a grave that was taken out. Its entry has this size. One that `yields` goes before all others.
     pub(super) fn spare(&mut self, grave: Grave, bytes: usize, yields: bool) {
         self.spared.insert(if yields { 0 } else { self.spared.len() }, (grave, bytes + SPARED_BYTES));
-self.spared_bytes += bytes + SPARED_BYTES;
+        self.spared_bytes += bytes + SPARED_BYTES;
     }
 
     /// Returns the spared grave that goes next, and the bytes of all.

@@ -6,7 +6,7 @@ use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
 use super::{
-    Collection,
+    Collection, Unsent,
     drain::{self, Reading},
     ending::Ending,
     head::{Head, just_under, last_at},
@@ -53,6 +53,8 @@ pub struct Edit<'e> {
     sharing: Sharing,
     /// See [`fetching`](Self::fetching).
     fetches: bool,
+    /// See [`sparing`](Self::sparing).
+    unsent: Option<Unsent>,
     /// See [`note_read`](Self::note_read).
     has_read: bool,
     /// See [`after`](Self::after).
@@ -80,6 +82,7 @@ impl<'e> Edit<'e> {
             settled,
             birth,
             follows: false,
+            unsent: None,
             sharing,
             fetches,
             has_read,
@@ -92,6 +95,11 @@ impl<'e> Edit<'e> {
     /// Sets whether other regions bring back what was dropped here. If not, a write ends it.
     pub(crate) const fn fetching(self, fetches: bool) -> Self {
         Self { fetches, ..self }
+    }
+
+    /// Sets the writes that must not be dropped. If a remainder would leave one out, this write is hidden with them.
+    pub(crate) const fn sparing(self, unsent: Option<Unsent>) -> Self {
+        Self { unsent, ..self }
     }
 
     /// Sets what the stream had when a client last read it.
@@ -231,7 +239,12 @@ impl<'e> Edit<'e> {
         let counted = || {
             let mut tally = Tally::of(members.view().member(name));
             tally.end_expired(self.now, self.stamp);
-            tally.add(self.shape, amount, self.stamp, [self.settled, head.dropped])?;
+            tally.add(
+                self.shape,
+                amount,
+                self.stamp,
+                [self.settled, if head.is_lacking() { head.missing() } else { head.dropped }],
+            )?;
             tally.write(self.shape)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
@@ -466,12 +479,15 @@ impl<'e> Edit<'e> {
     #[cold]
     fn create(&mut self) {
         let begins_remainder = self.fetches && self.collection.head.is_lacking();
-        if begins_remainder {
+        let would_drop = |unsent| self.collection.would_drop(unsent, self.collection.head.missing());
+        let stays_hidden =
+            begins_remainder && self.collection.members.shape == self.shape && self.unsent.is_some_and(would_drop);
+        if begins_remainder && !stays_hidden {
             self.collection.begin_remainder(self.stamp);
         }
         self.begin_write();
         let (collection, under) = (&mut *self.collection, just_under(self.stamp));
-        if collection.head.is_lacking() {
+        if collection.head.is_lacking() && !stays_hidden {
             // Later writes are here or on their way, and stay.
             let dropped = collection.head.lacks.greatest().max(last_at(collection.head.lost));
             collection.clear(dropped.min(under));
@@ -491,6 +507,9 @@ impl<'e> Edit<'e> {
         if collection.head.expiry.is_some() && (has_expired(&collection.head) || is_empty()) {
             collection.head.give_expiry(self.stamp, None);
         }
-        (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);
+        if !collection.head.is_lacking() {
+            (collection.head.born, collection.head.named) = (self.stamp, self.stamp);
+        }
+        self.is_served = true;
     }
 }

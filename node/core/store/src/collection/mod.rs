@@ -83,6 +83,7 @@ pub(crate) use self::{
     merge::{Merged, Verdict, Witness},
     order::Place,
     piece::{Content, Cut, Wanted},
+    remainder::Unsent,
     staged::{Fit, Staged},
 };
 pub use self::{

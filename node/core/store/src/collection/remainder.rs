@@ -9,21 +9,32 @@
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
-//! The exception is a sum that an eviction has kept whole.
+//! The exception is a whole sum, which an eviction has kept or another region has sent.
+//!
+//! So to become a remainder, a hidden collection drops its older members. While that would drop [`Unsent`] ones, it
+//! stays hidden instead.
 
 use std::iter::successors;
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 
 use super::{
     Collection,
     head::{Head, just_before, last_at},
     leaf::Member,
     merge::{Merged, Witness},
- order::Place,
+    order::Place,
     piece::{Content, Extent},
+    tally::Tally,
 };
 use crate::limits::SHARE_OVERLAPS_MAX;
+
+/// The writes that no other region may have: those of this region after a time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unsent {
+    pub(crate) region: RegionId,
+    pub(crate) after: Time,
+}
 
 impl Collection {
     /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
@@ -48,8 +59,8 @@ impl Collection {
 
     /// Returns whether an [eviction](Self::evict) would drop changes without which other regions lose their older part.
     pub(super) fn is_needed_elsewhere(&self, settled: Time) -> bool {
-        self.head.cleared.time < settled
-            && self.head.has_older_part(settled)
+        self.head.cleared.time < settled.max(Time::ZERO.next())
+            && (settled == Time::ZERO || self.head.has_older_part(settled))
             && self.members.few_after(settled).is_none()
     }
 
@@ -63,24 +74,33 @@ impl Collection {
     /// that has seen that much can bring them back. The later members stay: no other node may have them.
     pub(crate) fn drop_in_doubt(&mut self, time: Time, gone: Stamp) {
         let head = &mut self.head;
-        head.latest.clone().iter().for_each(|write| head.lack(Stamp { time: write.time.min(time), ..write }));
         head.gone = head.gone.max(gone);
-        if time == Time::MAX { self.drop_members() } else { self.drop_until(self.head.missing()) }
+        if time == Time::MAX {
+            return self.drop_members();
+        }
+        let time = time.min(head.latest.greatest().time);
+        (head.lost, head.copied) = (head.lost.max(time), None);
+        self.lack_until(time);
+        self.drop_until(self.head.missing());
     }
 
-    /// Drops the members that the missing writes may have ended, if there are later ones. Returns whether it has. Only
-    /// those up to `spare` may go: a copy from another region would not bring back the others.
-    pub(crate) fn drop_before_missing(&mut self, spare: Time) -> bool {
-        let (missing, mut is_needed) = (self.head.missing(), false);
-        self.members.view().changes(&Place::default(), (spare, 0), |mut members| {
-            is_needed |= members.any(|member| spare < member.stamp.time && member.oldest().time <= missing);
-            !is_needed
+    /// Stops waiting for the missing writes, and serves the members after them. Returns whether there are any.
+    pub(crate) fn give_up_missing(&mut self) -> bool {
+        self.drop_until(self.head.missing());
+        self.serve_rest()
+    }
+
+    /// Returns whether a remainder of this time would leave out an unsent write.
+    ///
+    /// A write stays: every region that misses it would have to drop all older members.
+    pub(super) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
+        let (Some(time), mut is_found) = (self.parting(time).filter(|time| *time > after), false) else { return false };
+        let is_dropped = |write: Stamp| write.origin.region() == region && after < write.time && write.time <= time;
+        self.members.view().changes(&Place::default(), (after, 0), |mut members| {
+            is_found |= members.any(|member| member.has_write(is_dropped));
+            !is_found
         });
-        let drops = !is_needed && missing < self.head.top.time;
-        if drops {
-            self.drop_until(missing);
-        }
-        drops
+        is_found
     }
 
     /// Serves the members that a loss has left as a remainder. Returns whether there are any.
@@ -93,17 +113,37 @@ impl Collection {
     }
 
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
-    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, dropped: Time, witness: &impl Witness) {
+    /// Returns whether it may take the remainder over.
+    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, dropped: Time, witness: &impl Witness) -> bool {
         if witness.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
         } else if !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
-            self.head.lost = self.head.lost.max(dropped);
+            if self.head.is_partial() || !piece.begins_copy() || !self.members.view().is_empty() {
+                self.head.lost = self.head.lost.max(dropped);
+            } else {
+                // A write stays: nothing was dropped here, so the first whole copy will do.
+                (self.head.dropped, self.head.lost) = (dropped, piece.head.lost);
+            }
         }
         if self.head.is_lacking() && piece.begins_copy() {
+            if self.awaits_more(piece, witness.awaited_after()) {
+                return false;
+            }
             self.drop_until(dropped);
         }
+        true
+    }
+
+    /// Returns whether a hidden collection should wait for a third region, instead of taking over the remainder of a
+    /// piece. Writes after the time `awaited` may still be on their way.
+    ///
+    /// A write stays: two regions each lack what the other holds, and both would drop their part.
+    pub(crate) fn awaits_more(&self, piece: &Content<'_>, awaited: Time) -> bool {
+        let may_come = |lacked: Stamp| lacked.time > awaited && !piece.head.lacks.covers(lacked);
+        self.parting(piece.head.dropped).is_some_and(|time| time > awaited)
+            || piece.head.dropped > awaited && self.head.lacks.iter().any(may_come)
     }
 
     /// Makes a collection that still lacks a part after a whole copy a remainder, if that costs no member. Returns whether
@@ -146,7 +186,7 @@ impl Collection {
         }
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
-        // The creation is sent once. The changes that follow it are many.
+        // The creation is news once. The changes that follow it are many.
         // A source that has got a copy since, and could not take it, asks for another one.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
         // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
@@ -155,8 +195,9 @@ impl Collection {
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
             is_level && (has_expiry || self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older))
         };
+        let is_first = sent.born > Stamp::ZERO || piece.extent == Extent::Changes && sent.named > before.named;
         merged.is_missed |= !has_got_copy
-            && sent.born > Stamp::ZERO
+            && is_first
             && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more());
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
@@ -170,31 +211,57 @@ impl Collection {
             };
     }
 
-    /// Returns whether the source has begun a remainder of this collection, and dropped that as well. Another region may
-    /// have taken it over.
-    pub(super) fn outlasts_remainder(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
-        matches!(piece.extent, Extent::Partial | Extent::Unsure)
-            && piece.head.named > before.named
+    /// Returns whether another region may serve a remainder that this node has not answered with its copy. The source has
+    /// begun one and dropped that as well, or one has arrived while this collection was hidden.
+    pub(super) fn outlasts_remainder(
+        &self,
+        piece: &Content<'_>,
+        before: &Head,
+        witness: &impl Witness,
+        merged: &Merged,
+    ) -> bool {
+        (!piece.can_vouch() && piece.head.named > before.named || before.is_lacking() && !merged.has_adopted)
             && !self.head.is_lacking()
             && !witness.is_copy()
-            && self.members.has_any_until(just_before(piece.head.named.time))
+            && self.members.has_any_until(just_before(self.head.named.time))
     }
 
     /// Drops the members that a missing write up to a time may have ended. Later ones stay: no other node may have them.
     fn drop_until(&mut self, time: Time) {
+        match self.parting(time) {
+            None => {}
+            Some(Time::MAX) => self.drop_members(),
+            Some(time) => {
+                self.lack_until(time);
+                (self.head.dropped, self.head.copied) = (Time::ZERO, None);
+                self.members.keep_after(last_at(time));
+            }
+        }
+    }
+
+    /// Returns the time up to which members have to go if writes up to `time` are missing; `None` if all may stay.
+    fn parting(&self, time: Time) -> Option<Time> {
         let Self { head, members } = self;
         // The increments that an eviction has kept are all that the node had.
         if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
-            return;
+            return None;
         }
         // A share cannot be split, and may reach into another one.
-        let time = successors(Some(time), |time| members.last_across(*time)).take(SHARE_OVERLAPS_MAX).last().unwrap_or(time);
-        if members.last_across(time).is_some() {
-            return self.drop_members();
-        }
-        head.latest.clone().iter().for_each(|write| head.lack(Stamp { time: write.time.min(time), ..write }));
-        (head.dropped, head.copied) = (Time::ZERO, None);
-        members.keep_after(last_at(time));
+        let time = successors(Some(time), |time| members.last_across(*time)).take(SHARE_OVERLAPS_MAX).last()?;
+        Some(if members.last_across(time).is_some() { Time::MAX } else { time })
+    }
+
+    /// Notes that the members' writes up to a time are missing.
+    ///
+    /// A write stays: a mere bound would pass for a write that no region has.
+    fn lack_until(&mut self, time: Time) {
+        let Self { head, members } = self;
+        members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+            for tally in members.map(|member| Tally::of(Some(member))) {
+                tally.writes().chain(tally.terms()).filter(|it| it.time <= time).for_each(|it| head.lack(it));
+            }
+            true
+        });
     }
 }
 

@@ -51,7 +51,8 @@ pub enum Clash {
     Type,
     /// A reset may have taken increments that were made after it.
     Increment,
-    /// A region has written to a key that it had evicted or saw expired, and so has ended what this region still had.
+    /// A region has written to a key that it had evicted or saw expired, or has evicted a write before it was sent.
+    /// That has ended or hidden what this region still had.
     Eviction,
     /// One region has deleted a collection, and another one has changed it later.
     Delete,

@@ -98,6 +98,9 @@ impl Stripe {
             let follows = stamp.time.unix_ms() > now.unix_ms() && self.has_predecessor_at(at.slot, stamp);
             edit = edit.after(self.reads.streams.get(&at)).following(follows);
         }
+        if !is_served && self.lacks.contains(at.slot, key) {
+            edit = edit.sparing(self.unsent(at.slot, key, now));
+        }
         if self.was_read(at) {
             edit.note_read();
         }

@@ -44,6 +44,7 @@ impl Stripe {
                 Some(handle) if self.stop_hiding(grave.slot, handle) => {}
                 Some(handle) if waits && self.is_awaited(grave.slot, handle) => {}
                 Some(handle) if waits => self.forget_or_spare(grave, handle),
+                Some(handle) if self.stop_waiting(grave.slot, handle) => {}
                 Some(handle) => self.forget_as(grave.slot, handle, false),
                 None => {}
             }
@@ -56,7 +57,7 @@ impl Stripe {
     /// Adds the entry at `handle`, a tombstone or marker that was just installed.
     pub(super) fn bury(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).newest();
-        if self.is_forgettable(at.slot, stamp.time) {
+        if self.is_forgettable(at.slot, stamp.time) && !self.hides_own_writes(at.slot, Entry::at(&self.heap, handle)) {
             self.forget_as(at.slot, handle, false);
             self.publish();
             return;

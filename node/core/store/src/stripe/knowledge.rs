@@ -63,14 +63,15 @@ pub(super) struct Knowledge<'a> {
     gone: Stamp,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
     is_absent: bool,
+    now: Time,
 }
 
 impl<'a> Knowledge<'a> {
     pub(super) fn new(stripe: &'a Stripe, arrival: &Arrival<'a>, held: &Head, is_absent: bool) -> Self {
         let has_third = stripe.settings.peers() & !arrival.sender.region.map_or(0, bit) != 0;
         let has_foreign = has_third && held.latest.iter().any(|it| it.origin.region() != stripe.hlc.origin().region());
-        let &Arrival { at, key, content, sender, .. } = arrival;
-        Self { stripe, slot: at.slot, key, sender, content, has_foreign, gone: held.gone, is_absent }
+        let &Arrival { at, key, content, sender, now } = arrival;
+        Self { stripe, slot: at.slot, key, sender, content, has_foreign, gone: held.gone, is_absent, now }
     }
 
     fn is_real(origin: Origin) -> bool {
@@ -208,6 +209,10 @@ impl Witness for Knowledge<'_> {
     fn own_region_if_only_peer(&self) -> Option<RegionId> {
         let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
         is_only_peer.then(|| self.stripe.hlc.origin().region())
+    }
+
+    fn awaited_after(&self) -> Time {
+        if self.is_copy() { Time::MAX } else { self.stripe.awaited_after(self.slot, self.key, self.now) }
     }
 
     fn has_region_watermark(&self, Stamp { time, origin }: Stamp) -> bool {

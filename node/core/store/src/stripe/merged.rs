@@ -39,11 +39,13 @@ impl Stripe {
         merged: &mut Merged,
     ) -> Result<Outcome, HeapFull> {
         let collection = &mut *open.collection;
-        if collection.head.is_lacking() && self.outlives_loss(arrival, collection, before, merged) {
-(merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
+        let may_serve = arrival.sender.source == Source::Region && self.may_stamp(at.slot);
+        if merged.doubted > Time::ZERO && may_serve && self.fetches(key, now) && collection.serve_rest() {
+            (merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
         }
         if collection.head.is_lacking()
             && self.fetches(key, now)
+            && !collection.awaits_more(content, self.awaited_after(at.slot, key, now))
             && collection.join_remainder(content, self.settings.frontier())
         {
             (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
@@ -81,33 +83,6 @@ impl Stripe {
         self.follow_lack(arrival, head, before, merged);
         self.note_hidden(arrival, head.is_lacking(), before, merged);
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
-    }
-
-    /// Makes a remainder of the members that are later than a doubt, or than a write that the source has evicted before
-    /// it was sent. Returns whether there are any.
-    ///
-    /// A write stays: no copy may ever come, and a hidden collection is forgotten with all its members.
-    #[cold]
-    fn outlives_loss(
-        &mut self,
-        &Arrival { at, key, content, sender, now }: &Arrival<'_>,
-        collection: &mut Collection,
-        before: &Before,
-        merged: &Merged,
-    ) -> bool {
-        if sender.source != Source::Region || !self.may_stamp(at.slot) || !self.fetches(key, now) {
-            return false;
-        }
-        if merged.doubted > Time::ZERO {
-            return collection.serve_rest();
-        }
-        let lost = collection.head.lacks.greatest();
-        if !(before.was_value && merged.has_new_lack && content.head.lacks.covers(lost) && content.head.is_lacking()) {
-            return false;
-        }
-        self.note_conflict(key, (Clash::Eviction, before.greatest, lost), now);
-        let spare = if self.settings.peers().count_ones() > 1 { self.settled(at.slot) } else { Time::MAX };
-        collection.drop_before_missing(spare) && collection.serve_rest()
     }
 
     /// Returns whether the nodes that copy this one may have dropped a collection that is served here now. They cannot
@@ -201,7 +176,7 @@ impl Stripe {
     /// Counts what a merge has refused or hidden, and makes the copies of this node hide it as well.
     fn note_hidden(
         &mut self,
-        &Arrival { at, content, sender, now, .. }: &Arrival<'_>,
+        &Arrival { at, key, content, sender, now }: &Arrival<'_>,
         is_lacking: bool,
         before: &Before,
         merged: &Merged,
@@ -212,6 +187,9 @@ impl Stripe {
             let is_hidden = (has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
             self.counters.refused_news += u64::from(merged.has_refused && !has_passed(content.head.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_hidden && before.was_value);
+            if before.was_value && is_lacking && merged.has_new_lack && !content.head.lacks.0.is_empty() {
+                self.note_conflict(key, (Clash::Eviction, before.greatest, content.head.lacks.greatest()), now);
+            }
         }
         if merged.has_lost || before.was_value && (has_doubted || is_lacking && !merged.has_new_lack) {
             self.log_reset(at.slot);

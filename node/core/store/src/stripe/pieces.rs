@@ -134,8 +134,9 @@ impl Stripe {
         }
         let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
-            // A remainder is older than the write that has named it.
-            let is_new = content.head.dropped == Time::ZERO && !self.has_had(at.slot, content.head.named);
+            // A remainder is older than the write that has named it. Mere changes do not show that it was one.
+            let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
+            let is_new = has_all && !self.has_had(at.slot, content.head.named);
             let (region, floor) = (written.origin.region(), self.floor(at.slot));
             let has_had_any = self.known_of(at.slot, region) > Time::ZERO && !is_new;
             if self.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {

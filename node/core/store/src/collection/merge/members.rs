@@ -205,22 +205,28 @@ impl Collection {
     ) {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
         sent.clear(head.cleared);
-        let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
+        let held = Tally::of(self.members.view().member(&member.name));
         sent.drop_idle_shares(&held, |last| last <= gone && witness.has_seen(last));
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
         let mut is_removed = false;
         let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
-        // Pieces of this node would say that the member is not removed.
-        let is_traced = |term| witness.judge_old(&member.name, term, term, gone, can_vouch) == Verdict::Removed;
-        if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty()
-            || is_lacking && !witness.is_copy() && sent.terms_in_doubt(&held, gone).into_iter().any(is_traced)
-        {
-            // A write that was dropped here may have ended a part of the sum. A whole copy will tell.
+        let is_in_part = dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty();
+        // A write that was dropped here may have ended a part of the sum, unless the source has seen it.
+        let is_whole = is_in_part && can_vouch && gone.time <= dropped && witness.is_settled(last_at(dropped));
+        if is_in_part && !is_whole {
+            head.hide_remainder();
+        }
+        let (doubtful, is_lacking) =
+            (if is_whole { Vec::new() } else { sent.terms_in_doubt(&held, gone) }, head.is_lacking());
+        let is_traced =
+            |term: &Stamp| witness.judge_old(&member.name, *term, *term, gone, can_vouch) == Verdict::Removed;
+        if is_lacking && !witness.is_copy() && doubtful.iter().any(is_traced) {
+            // Pieces of this node would say that the member is not removed. A whole copy will tell.
             let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|known| known != *write);
             return sent.writes().filter(is_news).for_each(|write| head.lack(write));
         }
-        for term in sent.terms_in_doubt(&held, gone) {
+        for term in doubtful {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
             if is_lacking {
                 // It may only have been dropped. A whole copy will tell, unless every region has seen what is forgotten.

@@ -54,13 +54,12 @@ impl Collection {
         let known_lacks = self.head.lacks.clone();
         self.find_lacks(piece, &before, witness);
         let dropped = self.head.dropped_by(&piece.head);
-        if dropped > Time::ZERO {
+        let may_adopt = dropped == Time::ZERO || {
             self.take_lacks(piece, &before, witness);
             self.take_lost(piece, &before, witness, &mut merged);
-            self.meet_remainder(piece, dropped, witness);
-        }
-        let (adopts, lacks) = (self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
-
+            self.meet_remainder(piece, dropped, witness)
+        };
+        let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
         self.judge_held(piece, &before, witness, &mut merged);
         if piece.shape == self.members.shape {
             self.merge_members(piece, staged, adopts, witness, &mut merged);
@@ -71,7 +70,7 @@ impl Collection {
         self.note_new_lacks(&known_lacks, &mut merged);
         self.take_lost(piece, &before, witness, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
-        self.end_piece(piece, adopts && self.head.lacks == lacks, witness, &mut merged);
+        self.end_piece(piece, adopts && self.head.lacks == lacks, &mut merged);
         self.merge_creation(piece, dropped, witness, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
@@ -81,9 +80,9 @@ impl Collection {
 
     /// Carries out a doubt, or else takes over the floor of the source. It `adopts` a copy that brings back all that
     /// is missing here.
-    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
+    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, merged: &mut Merged) {
         if merged.doubted > Time::ZERO {
-            self.drop_in_doubt(if witness.is_copy() { Time::MAX } else { merged.doubted }, piece.head.gone);
+            self.drop_in_doubt(merged.doubted, piece.head.gone);
         } else if let Extent::Whole { to, .. } = &piece.extent {
             self.end_copy(piece, to.as_ref(), adopts, merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {
@@ -95,9 +94,13 @@ impl Collection {
     /// Compares the result with the state `before`, and with the piece, which leaves out what its source has `dropped`.
     fn conclude(&self, piece: &Content<'_>, before: &Head, dropped: Time, witness: &impl Witness, merged: &mut Merged) {
         // A source that lacks a part does not name the write that has cleared the key.
-        merged.is_regained |= merged.stamps.is_empty() && self.head.cleared > before.cleared;
+        // And a later fold hides from a replica that some of its patches were deleted.
+        let has_patches =
+            self.members.shape.is_patched() && self.head.base == Stamp::ZERO && self.head.born == before.born;
+        merged.is_regained |= (merged.stamps.is_empty() || has_patches) && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
-        merged.is_missed |= self.is_missed_by(piece, witness) || self.outlasts_remainder(piece, before, witness);
+        merged.is_missed |=
+            self.is_missed_by(piece, witness) || self.outlasts_remainder(piece, before, witness, merged);
         if dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, witness, merged);
         }

@@ -20,6 +20,8 @@ pub(crate) trait Witness {
     fn has_origin_watermark(&self, stamp: Stamp) -> bool;
     /// Returns the receiver's region if the source is its only peer. What the source has lost is then lost for good.
     fn own_region_if_only_peer(&self) -> Option<RegionId>;
+    /// Returns the time after which a third region may still bring what is missing; the greatest if none is waited for.
+    fn awaited_after(&self) -> Time;
     /// Returns whether a watermark of the stamp's region has covered it, from any origin of that region.
     fn has_region_watermark(&self, stamp: Stamp) -> bool;
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.

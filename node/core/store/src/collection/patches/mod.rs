@@ -76,7 +76,7 @@ impl Collection {
         let length = self.members.view().image().len();
         let base = self.members.view().value(b"").map_or(0, <[u8]>::len);
         if self.members.member_bytes().saturating_sub(base) > length / FOLDED_SHARE
-            && write > self.head.base.max(self.head.cleared)
+            && write > self.head.base.max(self.head.cleared).max(self.head.gone)
         {
             let image = Image::until(self.members.view(), write);
             if image.admits_later(self.members.view(), write) {
@@ -127,8 +127,9 @@ impl Collection {
         let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
         let has_all = || {
             let is_complete = witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
-            // A write stays: a remainder has nothing to fold up to its time, and an empty base would replace the real one.
-            is_complete && head.dropped < base.time || piece.base().is_some()
+            // A write stays: the fold of a remainder lacks the older part, and would replace the real base everywhere.
+            let is_level = head.dropped == Time::ZERO || witness.is_copy() && head.dropped < base.time;
+            is_level && (is_complete || piece.base().is_some())
         };
         if is_fold && is_served() && has_all() && !self.members.view().is_empty() {
             self.rebase(base, Image::until(self.members.view(), base).bytes());

@@ -8,6 +8,7 @@
 //! `MERIDIAN_TEST_TYPE` selects the keys of one [`Type`].
 
 mod events;
+mod long;
 mod oracle;
 
 use std::{

@@ -269,7 +269,7 @@ fn members_after_a_write_that_its_region_has_evicted_in_a_cut_stay() {
         lost.iter().for_each(|line| _ = run(small, line, 5));
         evict(small, "{t}k", 6);
         run(large, "SADD {t}k later", 7);
-        let ms = settle_and_ask(&regions, 10);
+        let ms = settle_and_ask(&regions, settle_and_ask(&regions, 10));
         regions.iter().for_each(|store| assert_eq!(members(store, ms), ["later"], "{count} regions"));
         assert_eq!(large.counters().conflicts, 1, "the loss is reported");
     }
