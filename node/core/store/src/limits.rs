@@ -335,3 +335,9 @@ pub(crate) const SPARED_FORGOTTEN_AT_ONCE: usize = 4;
 
 /// The walks over a collection that look for a time which no share spans. Policy: all members are dropped.
 pub(crate) const SHARE_OVERLAPS_MAX: usize = 4;
+
+/// How long some region is not heard before creations are sent with what their slot has seen.
+pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(1);
+
+/// The removed members that such a creation carries. Policy: a region that has forgotten the key asks for it.
+pub(crate) const CREATION_REMOVALS_MAX: usize = 8;

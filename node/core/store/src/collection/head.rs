@@ -192,9 +192,8 @@ impl Head {
     #[inline]
     pub(crate) fn is_lacking(&self) -> bool {
         // A write that replaces its key has the same time as what it clears.
-        let is_replacement_lost = self.lost == self.named.time && self.named > self.cleared;
         self.lacks.iter().any(|lacked| lacked.time > self.dropped)
-            || self.lost > self.dropped && (self.lost > self.cleared.time || is_replacement_lost)
+            || self.lost > self.dropped && last_at(self.lost) > self.cleared
     }
 
     /// Returns the time before which a node cannot do with changes alone; zero if there is none.

@@ -197,7 +197,7 @@ impl<'a> Content<'a> {
     }
 
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
-    pub(super) const fn can_vouch(&self) -> bool {
+    pub(crate) const fn can_vouch(&self) -> bool {
         !matches!(self.extent, Extent::Partial | Extent::Unsure)
     }
 

@@ -41,27 +41,24 @@ impl Collection {
     /// `settled`, which is zero until a node that has started hears from all of them.
     ///
     /// The later changes stay if they are few. A region that misses one of them could not serve its own copy any more.
-    /// Those of a new collection stay only if the graveyard `has_room`: another region has rarely created it as well.
+    /// Those of a new or replaced collection stay only if the graveyard `has_room`: another region has rarely more of it.
     pub(crate) fn evict(&mut self, settled: Time, has_room: bool) {
-        let is_shared = has_room || settled == Time::ZERO || self.head.has_older_part(settled);
+        let is_shared = has_room || self.head.has_older_part(settled);
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
-        let Some(kept) = (is_shared && head.cleared.time < settled).then(|| self.members.few_after(settled)).flatten()
-        else {
+        let Some(kept) = is_shared.then(|| self.members.few_after(settled)).flatten() else {
             return self.drop_members();
         };
         // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
-        let missing = [head.cleared.time.next(), head.gone.time, head.dropped, head.missing()];
+        let missing = [head.gone.time, head.dropped, head.missing()];
         let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
         self.members.become_these(kept);
         head.lacks.0.retain(|lacked| lacked.time > settled);
-        (head.lost, head.dropped, head.copied) = (head.lost.max(lost), Time::ZERO, None);
+        (head.lost, head.dropped, head.copied) = (head.lost.max(lost).max(head.cleared.time.next()), Time::ZERO, None);
     }
 
     /// Returns whether an [eviction](Self::evict) would drop changes without which other regions lose their older part.
     pub(super) fn is_needed_elsewhere(&self, settled: Time) -> bool {
-        self.head.cleared.time < settled.max(Time::ZERO.next())
-            && (settled == Time::ZERO || self.head.has_older_part(settled))
-            && self.members.few_after(settled).is_none()
+        self.head.has_older_part(settled) && self.members.few_after(settled).is_none()
     }
 
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
@@ -82,6 +79,19 @@ impl Collection {
         (head.lost, head.copied) = (head.lost.max(time), None);
         self.lack_until(time);
         self.drop_until(self.head.missing());
+    }
+
+    /// Takes the members of its original's piece again, after a copy has dropped some in doubt.
+    ///
+    /// A write stays: the original may hand over before another region has them.
+    pub(super) fn restore(&mut self, piece: &Content<'_>) {
+        let (head, sent) = (&mut self.head, &piece.head);
+        let members = || piece.leaf.members().filter(|member| member.oldest() > head.cleared);
+        members().for_each(|member| _ = self.members.set(member));
+        let is_back = |lacked: Stamp| members().any(|member| member.has_write(|write| write == lacked));
+        head.lacks = head.lacks.only(|lacked| lacked.time > sent.lost && !is_back(lacked));
+        head.lost = head.lost.max(sent.lost);
+        sent.lacks.iter().for_each(|lacked| head.lack(lacked));
     }
 
     /// Stops waiting for the missing writes, and serves the members after them. Returns whether there are any.
@@ -120,7 +130,7 @@ impl Collection {
             self.head.lost = self.head.lost.max(dropped);
         } else if !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
-            if self.head.is_partial() || !piece.begins_copy() || !self.members.view().is_empty() {
+            if self.head.is_partial() || !piece.begins_copy() {
                 self.head.lost = self.head.lost.max(dropped);
             } else {
                 // A write stays: nothing was dropped here, so the first whole copy will do.
@@ -141,9 +151,10 @@ impl Collection {
     ///
     /// A write stays: two regions each lack what the other holds, and both would drop their part.
     pub(crate) fn awaits_more(&self, piece: &Content<'_>, awaited: Time) -> bool {
-        let may_come = |lacked: Stamp| lacked.time > awaited && !piece.head.lacks.covers(lacked);
-        self.parting(piece.head.dropped).is_some_and(|time| time > awaited)
-            || piece.head.dropped > awaited && self.head.lacks.iter().any(may_come)
+        let may_come = |lacked: Stamp| {
+            awaited < lacked.time && lacked.time <= piece.head.dropped && !piece.head.lacks.covers(lacked)
+        };
+        self.parting(piece.head.dropped).is_some_and(|time| time > awaited) || self.head.lacks.iter().any(may_come)
     }
 
     /// Makes a collection that still lacks a part after a whole copy a remainder, if that costs no member. Returns whether
@@ -184,6 +195,9 @@ impl Collection {
             // Agreement: a region sends the older part, the primary cannot take it yet, and fails before it asks again.
             return merged.wants_copy |= is_remainder && head.resent > before.resent;
         }
+        merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
+        // Agreement: a holder's copy has told of the remainder, and was evicted here before the remainder itself came.
+        merged.wants_copy |= is_remainder && before.is_lacking() && before.named >= sent.named;
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
         // The creation is news once. The changes that follow it are many.
@@ -266,9 +280,10 @@ impl Collection {
 }
 
 impl Head {
-    /// Returns whether other regions are known to hold a part. They have seen the changes up to `settled`.
+    /// Returns whether other regions are likely to hold a part. They have seen the changes up to `settled`.
     pub(crate) fn has_older_part(&self, settled: Time) -> bool {
-        self.born.time <= settled || self.dropped > Time::ZERO || self.latest.0.len() > 1
+        let is_shared = self.born.time <= settled || self.dropped > Time::ZERO || self.latest.0.len() > 1;
+        self.cleared.time <= settled && (is_shared || settled == Time::ZERO)
     }
 
     /// Returns whether something is missing here, whether readers are served or not.

@@ -12,7 +12,7 @@ use node_protocol::slot::{Slot, SlotSet};
 use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     collection::{Cut, Head, Piece, Place, Stored, Wanted},
-    limits::{PIECE_MEMBERS, RETOLD_TRACE_BYTES_MAX},
+    limits::{CREATION_REMOVALS_MAX, PIECE_MEMBERS, RETOLD_TRACE_BYTES_MAX, STALLED_AFTER},
     memory::Entry,
     progress::{Seen, all_of},
     records::{Kind, Reach, Record, Sabotage, State, bit},
@@ -158,7 +158,11 @@ impl Context<'_> {
         let under = held.head.whole_under();
         let is_forgotten = from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole);
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
-        let is_whole = is_forgotten || is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
+        // Beside a dead region, the consumer may have forgotten the key early. Only a copy can show that nothing is missing.
+        let is_stalled = || self.other_region().is_some() && self.now.wall.since(stripe.arrived(slot)) > STALLED_AFTER;
+        let is_doubted = held.head.born.time >= from && stored.removed() <= CREATION_REMOVALS_MAX && is_stalled();
+        let is_whole =
+            is_forgotten || is_doubted || is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
         let is_unvouched =
             || (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from) && stripe.arrived(slot) == Time::ZERO;

@@ -288,9 +288,13 @@ impl Stripe {
 
     /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
     pub(crate) fn ask(&mut self, key @ (slot, name): &LackKey, region: RegionId, began: Time, now: Time) -> bool {
+        let at = self.address(*slot, name);
+        if self.find(at, name).is_some_and(|handle| self.stop_hiding(*slot, handle)) {
+            self.note_regained(at, now);
+        }
         let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
         let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
-        let held = self.find(self.address(*slot, name), name).map(|handle| Entry::at(&self.heap, handle));
+        let held = self.find(at, name).map(|handle| Entry::at(&self.heap, handle));
         // The region that has written the key is asked in any case, however long it is cut off.
         let awaited = unasked & self.settings.peers();
         let is_spent = attempts >= LACK_ATTEMPTS_MAX;

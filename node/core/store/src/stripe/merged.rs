@@ -155,13 +155,16 @@ impl Stripe {
     /// Begins or stops to ask other regions for a collection.
     fn follow_lack(
         &mut self,
-        &Arrival { at, key, sender, now, .. }: &Arrival<'_>,
+        &Arrival { at, key, content, sender, now }: &Arrival<'_>,
         head: &Head,
         before: &Before,
         merged: &Merged,
     ) {
         let is_used = merged.shows_use || merged.has_lost || before.was_value;
-        if !head.is_lacking() {
+        if !head.is_lacking() && head.awaits_creation() && !content.can_vouch() {
+            // The source will not say that it has sent all of the creation. Only its next watermark does.
+            self.ask_for(at.slot, key, head.top, now);
+        } else if !head.is_lacking() {
             let goes_on_asking = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
             if !goes_on_asking {
                 self.end_lack(at.slot, key);

@@ -19,11 +19,6 @@ impl Collection {
     /// Notes the writes that a piece shows to be missing here.
     pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
         self.find_gap(piece, witness);
-        if before.lost == self.head.cleared.time && before.is_lacking() {
-            // The string that a counter begins with has the same time as what it clears.
-            let first = piece.leaf.members().map(Member::oldest).find(|first| first.time == before.lost);
-            first.into_iter().for_each(|first| self.head.lack(first));
-        }
         if before.is_lacking() && before.base < self.head.base && self.head.base <= self.head.gone {
             // Agreement: a fold ends the lack of its patches, and the floor would take its base for a removed one.
             self.head.lack(self.head.base);

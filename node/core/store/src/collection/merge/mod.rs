@@ -70,7 +70,7 @@ impl Collection {
         self.note_new_lacks(&known_lacks, &mut merged);
         self.take_lost(piece, &before, witness, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
-        self.end_piece(piece, adopts && self.head.lacks == lacks, &mut merged);
+        self.end_piece(piece, adopts && self.head.lacks == lacks, witness, &mut merged);
         self.merge_creation(piece, dropped, witness, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
@@ -80,9 +80,12 @@ impl Collection {
 
     /// Carries out a doubt, or else takes over the floor of the source. It `adopts` a copy that brings back all that
     /// is missing here.
-    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, merged: &mut Merged) {
+    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
         if merged.doubted > Time::ZERO {
             self.drop_in_doubt(merged.doubted, piece.head.gone);
+            if witness.is_copy() && piece.shape == self.members.shape {
+                self.restore(piece);
+            }
         } else if let Extent::Whole { to, .. } = &piece.extent {
             self.end_copy(piece, to.as_ref(), adopts, merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {

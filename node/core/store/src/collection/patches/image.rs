@@ -66,6 +66,11 @@ impl Image {
         &self.bytes
     }
 
+    /// Returns whether the latest patch has this stamp. Those of a HyperLogLog have no order, so any stamp will do.
+    pub(super) fn ends_with(&self, stamp: Stamp, shape: Shape) -> bool {
+        shape == Shape::Sketch || self.latest.0 == stamp
+    }
+
     /// Returns its memory, in bytes.
     pub(in crate::collection) const fn size(&self) -> usize {
         self.bytes.capacity() + size_of::<Self>()

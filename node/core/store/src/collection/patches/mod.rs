@@ -119,6 +119,7 @@ impl Collection {
             self.members.reshape(piece.shape);
             self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
         }
+        self.unfold(piece, witness);
         let (head, base) = (&self.head, piece.head.base);
         // Had the write been a `SET`, it would be the base here.
         let has_arrived = || witness.is_settled(base) || witness.has_all_until(base.time);
@@ -132,7 +133,30 @@ impl Collection {
             is_level && (is_complete || piece.base().is_some())
         };
         if is_fold && is_served() && has_all() && !self.members.view().is_empty() {
-            self.rebase(base, Image::until(self.members.view(), base).bytes());
+            // Agreement: the base may also be a converted counter, whose increments have ended here.
+            let image = Image::until(self.members.view(), base);
+            let sent = piece
+                .leaf
+                .members()
+                .next()
+                .filter(|_| piece.base() == Some(base) && !image.ends_with(base, piece.shape));
+            self.rebase(base, sent.and_then(|sent| sent.value).unwrap_or(image.bytes()));
+        }
+    }
+
+    /// Takes back a fold whose result is missing here, if a whole copy still has its patches.
+    fn unfold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let base = self.head.base;
+        let is_missing = base > Stamp::ZERO && self.head.is_partial() && !self.has_base();
+        let is_fold = || witness.is_copy() || witness.is_settled(base);
+        if is_missing
+            && self.members.shape == piece.shape
+            && piece.begins_copy()
+            && piece.has_unfolded(base)
+            && is_fold()
+        {
+            self.head.lack(base);
+            (self.head.base, self.head.cleared) = (Stamp::ZERO, piece.head.cleared);
         }
     }
 

@@ -190,7 +190,9 @@ impl Faults<'_> {
     fn replaces_patches_in(&self, turn: usize) -> bool {
         let delivers = |event: &Event| matches!(event, Event::Send(0, 1) | Event::Settle | Event::Full);
         let is_replaced = self.plot.of == Type::Bitmap && self.plot.exists && self.plot.deeds[0] == (0, Deed::Set);
-        is_replaced && !self.events[..turn].iter().any(delivers)
+        is_replaced
+            && !self.plot.deeds[..=turn].contains(&(1, Deed::Drain))
+            && !self.events[..turn].iter().any(delivers)
     }
 
     fn is_shared_collection(&self) -> bool {

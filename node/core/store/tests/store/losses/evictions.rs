@@ -3,7 +3,12 @@
 use node_store::{EvictionPolicy, Intake, Seen, Store};
 
 use super::{Link, ask, evict, members, node, run, send_all, settle, settle_and_ask, tend};
-use crate::support::{at_ms, nodes::replica_among, origin, parcel::Parcel};
+use crate::support::{
+    at_ms,
+    nodes::{replica_among, transact},
+    origin,
+    parcel::Parcel,
+};
 
 #[test]
 fn set_that_its_writer_has_evicted_before_sending_a_change_is_fetched_from_a_third_region() {
@@ -260,7 +265,7 @@ fn evicted_changes_of_a_cut_outlast_the_markers_of_many_strings() {
 fn members_after_a_write_that_its_region_has_evicted_in_a_cut_stay() {
     let many: Vec<_> = (0..500).map(|number| number.to_string()).collect();
     let large = format!("SADD {{t}}k {}", many.join(" "));
-    for (count, lost) in [2, 3].into_iter().flat_map(|n| [(n, vec!["DEL {t}k", "SADD {t}k new"]), (n, vec![&large])]) {
+    for (count, lost) in [2, 3].into_iter().flat_map(|n| [(n, vec!["DEL {t}k", &large]), (n, vec![&large])]) {
         let regions: Vec<_> = (1..=count).map(|id| node(id, count, 100)).collect();
         let regions: Vec<_> = regions.iter().collect();
         let (small, large) = (regions[0], regions[1]);
@@ -306,4 +311,29 @@ fn evicted_changes_do_not_push_out_a_queue_that_has_run_empty() {
     assert!(eu.counters().forgotten_early > 1_000);
     let ms = settle_and_ask(&[&eu, &us], 10);
     assert_eq!(run(&us, "LRANGE {t}queue 0 -1", ms), ["waiting"]);
+}
+
+#[test]
+fn set_that_is_rebuilt_and_evicted_in_a_cut_reaches_the_other_side() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu], 2);
+    transact(&eu, &["DEL {t}k", "SADD {t}k new"], 5);
+    evict(&eu, "{t}k", 6);
+    run(&us, "SADD {t}k later", 7);
+    assert_eq!(members(&us, settle_and_ask(&[&eu, &us], 10)), ["later", "new"]);
+}
+
+#[test]
+fn hash_that_two_regions_count_in_stays_whole_although_one_evicts_it() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    transact(&us, &["HSET k title home", "HINCRBY k views 100"], 1);
+    settle(&[&us, &eu], 2);
+    evict(&eu, "k", 5);
+    run(&eu, "HINCRBY k views 1", 6);
+    run(&us, "HINCRBY k views 10", 7);
+    Link::new(&us, &eu, 8).flow(8);
+    run(&eu, "HINCRBY k views 1", 9);
+    let ms = settle_and_ask(&[&eu, &us], 10);
+    assert_eq!([&us, &eu].map(|store| run(store, "HMGET k title views", ms)), [["home", "112"]; 2]);
 }

@@ -149,7 +149,8 @@ fn regions_agree_on_any_mixture_of_increments_patches_and_expiries() {
         "PEXPIRE k 90000",
     ];
     // A replica kept a counter that its primary had dropped at its expiry, and then got a head without the expiry.
-    const ONCE_FAILED: [u64; 2] = [384, 1_015];
+    // 37: a region took a converted counter for a fold.
+    const ONCE_FAILED: [u64; 3] = [37, 384, 1_015];
     let first = variable("MERIDIAN_TEST_SEED").unwrap_or(0);
     let count = variable("MERIDIAN_TEST_SEEDS").unwrap_or(120 / u64::from(sample()));
     for seed in (first..first + count).chain(ONCE_FAILED) {
