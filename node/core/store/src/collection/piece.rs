@@ -311,6 +311,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) knows_forgotten: bool,
     /// Whether the consumer knows [remainders](super::remainder), kept expiries and taken shares.
     pub(crate) is_current: bool,
+    /// Whether the consumer belongs to this region, and so may have to send what this node owes to the others.
+    pub(crate) is_local: bool,
     /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
     pub(crate) settled: Time,
     /// Returns the time up to which this node has seen all regions.
@@ -382,7 +384,7 @@ impl Cut<'_> {
             named: head.named,
             expiry_stamp: head.expiry_stamp,
             extended: head.extended,
-            resent: if is_copy { head.resent } else { Stamp::ZERO },
+            resent: if is_copy || self.is_local && !self.is_whole { head.resent } else { Stamp::ZERO },
             base: head.base,
             expiry: head.expiry,
             kept: head.kept,

@@ -124,11 +124,16 @@ impl Collection {
 
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
     /// Returns whether it may take the remainder over.
-    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, dropped: Time, witness: &impl Witness) -> bool {
+    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
+        let dropped = self.head.dropped_by(&piece.head);
+        let is_known = piece.extent == Extent::Changes
+            && piece.head.named <= before.named
+            && !before.is_partial()
+            && !before.awaits_creation();
         if witness.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
-        } else if !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
+        } else if !is_known && !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
             if self.head.is_partial() || !piece.begins_copy() {
                 self.head.lost = self.head.lost.max(dropped);
@@ -196,8 +201,6 @@ impl Collection {
             return merged.wants_copy |= is_remainder && head.resent > before.resent;
         }
         merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
-        // Agreement: a holder's copy has told of the remainder, and was evicted here before the remainder itself came.
-        merged.wants_copy |= is_remainder && before.is_lacking() && before.named >= sent.named;
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
         // The creation is news once. The changes that follow it are many.

@@ -227,6 +227,7 @@ impl Context<'_> {
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast && head.lost <= stripe.table(slot).floor.lost(),
+            is_local: self.other_region().is_none(),
             is_current: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),

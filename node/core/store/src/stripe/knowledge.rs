@@ -306,7 +306,7 @@ impl Witness for Knowledge<'_> {
             return Verdict::Removed;
         }
         let (has_had, region) = (stripe.has_had(slot, stamp), bit(stamp.origin.region()));
-        if has_had && stamp.time > stripe.seen.least_of_regions(slot, region) {
+        if has_had && stamp.origin != stripe.hlc.origin() && stamp.time > stripe.seen.least_of_regions(slot, region) {
             // It has come without a watermark, before its region was removed.
             return Verdict::Removed;
         }

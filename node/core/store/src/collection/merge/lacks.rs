@@ -19,7 +19,7 @@ impl Collection {
     /// Notes the writes that a piece shows to be missing here.
     pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
         self.find_gap(piece, witness);
-        if before.is_lacking() && before.base < self.head.base && self.head.base <= self.head.gone {
+        if before.is_partial() && before.base < self.head.base && self.head.base <= self.head.gone {
             // Agreement: a fold ends the lack of its patches, and the floor would take its base for a removed one.
             self.head.lack(self.head.base);
         }
@@ -139,7 +139,9 @@ impl Collection {
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
             // The source's `latest` proves nothing: a full node notes writes there that it has passed over.
-            lacks.all(|lacked| witness.source_has_seen(lacked)) && witness.source_is_as_current(dropped, until)
+            lacks.all(|lacked| {
+                witness.source_has_seen(lacked) || piece.shape.is_patched() && piece.base() == Some(lacked)
+            }) && witness.source_is_as_current(dropped, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.

@@ -213,7 +213,7 @@ impl Collection {
         let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
         let is_in_part = dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty();
         // A write that was dropped here may have ended a part of the sum, unless the source has seen it.
-        let is_whole = is_in_part && can_vouch && gone.time <= dropped && witness.is_settled(last_at(dropped));
+        let is_whole = is_in_part && can_vouch && witness.is_settled(gone.max(last_at(dropped)));
         if is_in_part && !is_whole {
             head.hide_remainder();
         }

@@ -57,7 +57,7 @@ impl Collection {
         let may_adopt = dropped == Time::ZERO || {
             self.take_lacks(piece, &before, witness);
             self.take_lost(piece, &before, witness, &mut merged);
-            self.meet_remainder(piece, dropped, witness)
+            self.meet_remainder(piece, &before, witness)
         };
         let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
         self.judge_held(piece, &before, witness, &mut merged);

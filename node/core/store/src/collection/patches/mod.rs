@@ -126,21 +126,25 @@ impl Collection {
         let is_here = || head.latest.covers(base) && (witness.is_copy() || has_arrived());
         let is_fold = self.members.shape == piece.shape && base > head.base.max(head.cleared) && is_here();
         let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
-        let has_all = || {
-            let is_complete = witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
-            // A write stays: the fold of a remainder lacks the older part, and would replace the real base everywhere.
-            let is_level = head.dropped == Time::ZERO || witness.is_copy() && head.dropped < base.time;
-            is_level && (is_complete || piece.base().is_some())
-        };
-        if is_fold && is_served() && has_all() && !self.members.view().is_empty() {
-            // Agreement: the base may also be a converted counter, whose increments have ended here.
-            let image = Image::until(self.members.view(), base);
-            let sent = piece
-                .leaf
-                .members()
-                .next()
-                .filter(|_| piece.base() == Some(base) && !image.ends_with(base, piece.shape));
-            self.rebase(base, sent.and_then(|sent| sent.value).unwrap_or(image.bytes()));
+        if is_fold && is_served() && !self.members.view().is_empty() {
+            self.follow_fold(piece, witness);
+        }
+    }
+
+    /// Makes the base that a piece names, from the patches here or else from the piece.
+    fn follow_fold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (head, base) = (&self.head, piece.head.base);
+        let sent = piece.leaf.members().next().filter(|_| piece.base() == Some(base)).and_then(|sent| sent.value);
+        // A write stays: a fold without the older part would replace the real base everywhere. If the fold includes the
+        // creation of a remainder, every region has had its time to send that part.
+        let is_all = witness.is_copy() || head.born <= base && head.lacks.0.is_empty();
+        let is_level = head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && is_all;
+        let has_arrived = sent.is_some() || witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
+        let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
+        // Agreement: the base may also be a converted counter, whose increments have ended here.
+        let own = image.as_ref().filter(|image| sent.is_none() || image.ends_with(base, piece.shape));
+        if let Some(value) = own.map(Image::bytes).or(sent).filter(|_| head.dropped <= base.time) {
+            self.rebase(base, value);
         }
     }
 

@@ -4,12 +4,13 @@
 //! The first region never evicts. The others do at any time, once the first one has their writes or as far as an eviction
 //! keeps those. Each step is done to a key of every type. A failing history is shrunk before it is shown.
 
-use clock::Time;
-use node_protocol::slot::Slot;
-use node_store::{Claim, Store};
-use rand::{RngExt, SeedableRng};
-use rand_pcg::Pcg64Mcg;
+mod history;
 
+use clock::Time;
+use node_protocol::slot::{Slot, SlotSet};
+use node_store::{Claim, Feed, Intake, Store};
+
+use self::history::{History, Step};
 use crate::support::{
     at_ms,
     nodes::{
@@ -21,12 +22,10 @@ use crate::support::{
 };
 
 const HISTORIES: u64 = 1_000;
-const STEPS: usize = 30;
 
-/// Seeds that have revealed a bug.
-const ONCE_FAILED: &str = include_str!("../../../../../../tests/seeds/histories.txt");
+const ONCE_FAILED: &str = include_str!("../../../../../../../tests/seeds/histories.txt");
 
-/// Each key with its read, and its command for each [`Deed`]. `#` stands for the number of the step. No write depends on
+/// Each key with its read, and its four [writes](Step::Write). `#` stands for the number of the step. No write depends on
 /// what its region holds. Sums have no reset, since that may take concurrent increments with it.
 const KEYS: [(&str, &str, [&str; 4]); 15] = [
     ("string", "GET", ["SET #", "SET #", "DEL", "DEL"]),
@@ -46,70 +45,6 @@ const KEYS: [(&str, &str, [&str; 4]); 15] = [
     ("sketch", "PFCOUNT", ["PFADD #", "PFADD a", "PFADD #", "DEL"]),
 ];
 
-#[derive(Clone, Copy, Debug)]
-enum Deed {
-    Add,
-    Set,
-    Remove,
-    Delete,
-}
-
-/// Regions are named by their index.
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    Write(usize, Deed),
-    /// A region sends everything to the first, and evicts all keys.
-    Evict(usize),
-    /// It sends nothing, and evicts the keys that no write replaces.
-    EvictUnsent(usize),
-    /// It sends everything to the first, and starts again empty.
-    Restart(usize),
-    Send(usize, usize),
-    /// The first asks the second for what it lacks.
-    Ask(usize, usize),
-    /// A primary does its periodic work.
-    Tend(usize),
-    /// A replica catches up.
-    Copy(usize),
-    /// A replica catches up and takes over.
-    HandOver(usize),
-    /// Some seconds pass, and all regions exchange everything.
-    Settle,
-    /// The same, and then a region has no room for its tombstones. Only a dead one has missed them.
-    Overflow(usize),
-}
-
-impl Step {
-    fn draw(random: &mut Pcg64Mcg, regions: usize) -> Self {
-        let one = random.random_range(0..regions);
-        let other = (one + random.random_range(1..regions)) % regions;
-        match random.random_range(0..32) {
-            0..6 => Self::Write(one, Deed::Add),
-            6..8 => Self::Write(one, Deed::Set),
-            8..10 => Self::Write(one, Deed::Remove),
-            10 => Self::Write(one, Deed::Delete),
-            11..14 => Self::Evict(one.max(other)),
-            14 => Self::EvictUnsent(one.max(other)),
-            29 if random.random_ratio(1, 3) => Self::Restart(one.max(other)),
-            15..23 => Self::Send(one, other),
-            23 => Self::Ask(one, other),
-            24..26 => Self::Tend(one),
-            26..28 => Self::Copy(one),
-            28 => Self::HandOver(one),
-            30 => Self::Overflow(one),
-            _ => Self::Settle,
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Start {
-    regions: u8,
-    /// Whether one more region is never heard again, so that the frontier stands still.
-    has_dead_region: bool,
-    has_keys: bool,
-}
-
 struct Regions {
     primaries: Vec<Store>,
     replicas: Vec<Store>,
@@ -122,16 +57,16 @@ struct Regions {
 }
 
 impl Regions {
-    fn new(Start { regions, has_dead_region, has_keys }: Start) -> Self {
+    fn new(&History { regions, has_dead_region, has_keys, .. }: &History) -> Self {
         let (members, alone) = (regions + u8::from(has_dead_region), node(1, 1, 1));
         let primaries: Vec<_> = (1..=members).map(|id| with_few_slots(node(id, members, 1_000))).collect();
         let mut new =
             Self { primaries, replicas: Vec::new(), have_evicted: vec![false; regions.into()], members, alone, ms: 1 };
         new.write(0, "large", &format!("HSET padding {}", "-".repeat(2_000)));
         if has_keys {
-            new.take(100, Step::Write(0, Deed::Add));
+            new.take(100, Step::Write(0), [0; 2]);
         }
-        new.take(0, Step::Settle);
+        new.take(0, Step::Settle, [0; 2]);
         new.primaries.truncate(regions.into());
         new.replicas = (0..regions.into()).map(|at| new.new_replica(at)).collect();
         new
@@ -144,43 +79,55 @@ impl Regions {
         [&self.primaries[at], &self.alone].into_iter().for_each(|store| _ = transact(store, &lines, self.ms));
     }
 
-    fn take(&mut self, number: u16, step: Step) {
-        WATCHED.iter().for_each(|_| println!("{step:?} at {}", self.ms));
+    fn take(&mut self, number: u16, step: Step, [at, other]: [usize; 2]) {
+        WATCHED.iter().for_each(|_| println!("{step:?} {at} {other} at {}", self.ms));
         let (stores, ms) = (&self.primaries, self.ms);
         match step {
-            Step::Write(at, deed) => {
+            Step::Write(index) => {
                 for (key, _, writes) in KEYS {
-                    self.write(at, key, &writes[deed as usize].replace('#', &number.to_string()));
+                    self.write(at, key, &writes[index].replace('#', &number.to_string()));
                 }
             }
-            Step::Evict(at) => {
+            Step::Evict => {
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
                 KEYS.iter().for_each(|(key, ..)| self.have_evicted[at] |= try_to_evict(&stores[at], key, ms));
             }
             // Without a frontier, a node cannot tell its changes from the rest.
-            Step::EvictUnsent(at) if stores[at].settings().frontier() == Time::ZERO => {}
-            Step::EvictUnsent(at) => {
+            Step::EvictUnsent if stores[at].settings().frontier() == Time::ZERO => {}
+            Step::EvictUnsent => {
                 let replaces = |write: &&str| write.starts_with("DEL") || write.starts_with("SET ");
                 for (key, ..) in KEYS.iter().filter(|(.., writes)| !writes.iter().any(replaces)) {
                     self.have_evicted[at] |= try_to_evict(&stores[at], key, ms);
                 }
             }
-            Step::Restart(at) => {
+            Step::Restart => {
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
                 self.replicas[at] = self.new_replica(at);
                 self.promote(at, number);
                 send_all(&self.primaries[0], &self.primaries[at], ms + 2);
             }
-            Step::Send(from, to) => Link::new(&stores[from], &stores[to], ms).flow(ms),
-            Step::Ask(asking, asked) => ask(&stores[asking], &stores[asked], ms),
-            Step::Tend(at) => tend(&stores[at], ms),
-            Step::Copy(at) => self.copy(at),
-            Step::HandOver(at) => {
+            Step::Reload => {
+                self.replicas[at] = self.new_replica(at);
+                let (feed, intake) = (Feed::of_snapshot(&stores[at], slots()), Intake::of_slots(slots()));
+                Link { feed, intake, ..Link::new(&stores[at], &self.replicas[at], ms) }.flow(ms);
+                self.promote(at, number);
+            }
+            Step::Send => Link::new(&stores[at], &stores[other], ms).flow(ms),
+            Step::SendToFull => {
+                stores[other].settings().set_limits(1 << 40, 1);
+                Link::new(&stores[at], &stores[other], ms).flow(ms);
+                stores[other].settings().set_max_memory(0);
+            }
+            Step::SendSome => _ = Link::new(&stores[at], &stores[other], ms).step(at_ms(ms), 1, || {}),
+            Step::Ask => ask(&stores[at], &stores[other], ms),
+            Step::Tend => tend(&stores[at], ms),
+            Step::Copy => self.copy(at),
+            Step::HandOver => {
                 self.copy(at);
                 self.promote(at, number);
             }
-            Step::Overflow(at) => {
-                self.take(number, Step::Settle);
+            Step::Overflow => {
+                self.take(number, Step::Settle, [0; 2]);
                 forget_early(&self.primaries[at], self.ms);
             }
             Step::Settle => {
@@ -231,8 +178,12 @@ impl Regions {
 
 /// Lets a node own only the slots of the keys. Scans of the others would take nearly all the time.
 fn with_few_slots(store: Store) -> Store {
-    store.set_owned(KEYS.iter().map(|(key, ..)| Slot::of(key.as_bytes())).collect(), 0);
+    store.set_owned(slots(), 0);
     store
+}
+
+fn slots() -> SlotSet {
+    KEYS.iter().map(|(key, ..)| Slot::of(key.as_bytes())).collect()
 }
 
 fn with_key(command: &str, key: &str) -> String {
@@ -253,31 +204,38 @@ fn served(store: &Store, key: &str, command: &str, ms: u64) -> String {
     lines.join(" ")
 }
 
-fn wrong_keys(start: Start, steps: &[(u16, Step)]) -> Vec<(&'static str, String)> {
-    let mut regions = Regions::new(start);
-    steps.iter().for_each(|&(number, step)| regions.take(number, step));
+fn wrong_keys(history: &History) -> Vec<(&'static str, String)> {
+    let mut regions = Regions::new(history);
+    (1..).zip(&history.steps).for_each(|(number, &(step, places))| regions.take(number, step, places));
     regions.wrong_keys()
 }
 
-/// Returns the history of a seed if it ends wrongly, without the steps that are not needed for that.
-fn violation(seed: u64) -> Option<String> {
-    let (mut random, count) = (Pcg64Mcg::seed_from_u64(seed), 2 + u8::from(!seed.is_multiple_of(3)));
-    let start = Start { regions: count, has_dead_region: random.random_ratio(1, 4), has_keys: random.random() };
-    let mut steps: Vec<_> = (1..).take(STEPS).map(|number| (number, Step::draw(&mut random, count.into()))).collect();
-    let (key, _) = wrong_keys(start, &steps).into_iter().next()?;
-    for number in (0..2).flat_map(|_| (1..=STEPS as u16).rev()) {
-        let fewer: Vec<_> = steps.iter().copied().filter(|(other, _)| *other != number).collect();
-        if fewer.len() < steps.len() && wrong_keys(start, &fewer).iter().any(|(wrong, _)| *wrong == key) {
-            steps = fewer;
+/// Describes a history that ends wrongly, without the steps that are not needed for that.
+fn violation(mut history: History) -> Option<String> {
+    let (key, _) = wrong_keys(&history).into_iter().next()?;
+    for _ in 0..2 {
+        for index in (0..history.steps.len()).rev() {
+            let step = history.steps.remove(index);
+            if wrong_keys(&history).iter().all(|(wrong, _)| *wrong != key) {
+                history.steps.insert(index, step);
+            }
         }
     }
     WATCHED.iter().for_each(|_| println!("the shortest history"));
-    let wrong = wrong_keys(start, &steps).into_iter().map(|(key, served)| format!("\n  {key}: {served}"));
-    Some(format!("seed {seed}, {start:?}: {steps:?}{}", wrong.collect::<String>()))
+    let wrong = wrong_keys(&history).into_iter().map(|(key, served)| format!("\n  {key}: {served}"));
+    Some(format!("{history}{}", wrong.collect::<String>()))
 }
 
 #[test]
 fn region_that_evicts_nothing_ends_as_one_server() {
-    let violations: Vec<_> = Seeds::choose(ONCE_FAILED, HISTORIES).all().filter_map(violation).take(8).collect();
+    let of_seed = |seed| Some(format!("seed {seed}, {}", violation(History::draw(seed))?));
+    let violations: Vec<_> = Seeds::choose("", HISTORIES).all().filter_map(of_seed).take(8).collect();
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+#[test]
+fn histories_that_once_failed_end_as_one_server() {
+    let lines = ONCE_FAILED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let violations: Vec<_> = lines.map(History::parse).filter_map(violation).collect();
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
