@@ -56,12 +56,21 @@ fn judge_touches(
             && next.returned + history.apart() + limits::EXPIRY_SLACK < former.called + ttl
             && !history.may_be_lost(home, former.called, next.returned)
             && !may_be_dropped(former, next)
+            && !may_name_older_life(history, &touches, former)
             && flushes.iter().all(|flush| flush.called > next.returned);
         finding.judged += usize::from(is_due);
         if is_due && next.outcome == Outcome::Was(false) {
             finding.complain(next.key, "the session ended before its time".to_owned(), &[former, next]);
         }
     }
+}
+
+/// Returns whether an extension may be for an older value, because its region had lost the latest one. That one can
+/// return with its own expiry.
+fn may_name_older_life(history: &History, touches: &[&Operation], touch: &Operation) -> bool {
+    let mut sets = touches.iter().rev().filter(|set| set.value().is_some() && set.called < touch.called);
+    let is_lost = |set: &&Operation| history.may_be_lost(set.region, set.called, set.returned);
+    touch.value().is_none() && sets.next().is_some_and(is_lost) && sets.next().is_some()
 }
 
 fn judge_copies(history: &History, order: &Order<'_>, key: Key, home: RegionIndex, finding: &mut Finding) {

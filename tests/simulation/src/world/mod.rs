@@ -773,7 +773,7 @@ impl World {
             if is_ready {
                 return Ok(());
             }
-            if self.now > until {
+            if self.now > until && self.now > until + self.copy_time() {
                 let regions: String = self.regions.iter().map(Region::describe).collect();
                 return Err(format!(
                     "after {REST:?} not all regions are ready and linked: {regions}\n{}",
@@ -782,6 +782,14 @@ impl World {
             }
             self.pass(LOOK)?;
         }
+    }
+
+    /// Returns how long the slowest link takes to carry all data of a node, with one window in each round trip. A region
+    /// that is short of memory can cause that much before each watermark.
+    fn copy_time(&self) -> Duration {
+        let short = self.regions.iter().filter(|region| region.make.pressure.is_some());
+        let bytes = short.flat_map(|region| &region.processes).map(|process| process.store.settings().used_bytes());
+        2 * self.delay_max * (bytes.max().unwrap_or(0) / WINDOW_BYTES) as u32
     }
 
     /// Waits until the check of an invariant passes, at most for [`REST`].

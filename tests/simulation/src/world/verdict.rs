@@ -103,7 +103,7 @@ impl World {
     /// Returns all keys.
     pub(super) fn settle(&mut self) -> Result<Box<Keys>, String> {
         // In a slow world, fields go on expiring for longer, each at another moment on each node.
-        let until = self.now + self.options.leisurely(SETTLE);
+        let until = self.now + self.options.leisurely(SETTLE) + self.copy_time();
         while self.now < until && !self.have_workers_ended() {
             self.pass(Duration::from_millis(50))?;
         }
@@ -166,7 +166,8 @@ impl World {
             let Some(some @ (.., expires)) = standing.iter().find_map(|(_, state)| state.as_ref()) else {
                 return true;
             };
-            let may_evict = |region: &Region| region.evicts() && (!region.fills() || *expires >= 0);
+            let may_evict =
+                |region: &Region| region.evicts() && !is_fetching(region, name) && (!region.fills() || *expires >= 0);
             standing.iter().all(|(region, state)| state.as_ref().map_or_else(|| may_evict(region), |it| it == some))
         })
     }
@@ -306,6 +307,14 @@ impl World {
         let all = region.processes.iter().flat_map(|process| [Duration::ZERO, self.now].map(|now| off(process, now)));
         Skew { least_ms: all.clone().min().unwrap_or(0) - 1, most_ms: all.max().unwrap_or(0) + 1, back_ms: 0 }
     }
+}
+
+/// Returns whether a region is asking the others for a key.
+fn is_fetching(region: &Region, name: &[u8]) -> bool {
+    region.owner(name).is_some_and(|Process { store, .. }| {
+        let slot = store.address(name).slot;
+        store.lock(store.stripe_of(slot)).is_asking(slot, name)
+    })
 }
 
 fn losses(place: RegionIndex, region: &Region) -> impl Iterator<Item = Loss> {
