@@ -271,11 +271,6 @@ pub const FAREWELL: Duration = Duration::from_millis(200);
 /// How often a primary sends the frontier to its replicas.
 pub const FRONTIER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the disk may take to write a mark that is due. This is many times longer than a merely slow disk needs.
-///
-/// Policy: a primary hands its slots over to a replica; if there is none, writes are refused.
-pub const MARK_OVERDUE: Duration = Duration::from_secs(2);
-
 /// Requests of a client that the proxy collects before it forwards them. The rest of a pipeline is forwarded
 /// afterwards.
 pub const RUN_REQUESTS_MAX: usize = 256;

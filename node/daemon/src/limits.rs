@@ -81,13 +81,6 @@ pub(crate) const LEAVE_SCRIPT_MAX: Duration = Duration::from_secs(10);
 /// How long a replica without a full copy may take to answer it.
 pub(crate) const LEAVE_ASK_MAX: Duration = Duration::from_secs(1);
 
-/// How often in a row no such replica may answer. Policy: the primary does not wait for them.
-pub(crate) const LEAVE_ASKS: usize = 3;
-
-/// How often it tries to hand over to replicas that have a full copy. Policy: it stops, and one of them is promoted
-/// when the other nodes notice.
-pub(crate) const LEAVE_TRIES: usize = 3;
-
 /// How long a node may take to end after that. Policy: the process exits. Scripts that still run keep their stripes
 /// until then, so nothing of them leaves the node.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
@@ -104,12 +97,8 @@ pub(crate) const REJOIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a stopping primary waits before it asks or tries again: longer than the bus rests after a failure.
 pub(crate) const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often that is checked.
+/// How often a node checks that the mark of its clock is persisted.
 pub(crate) const MARK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long a primary with a failed disk waits after no replica could take over. A failed hand-over makes clients wait,
-/// while this node can still serve reads.
-pub(crate) const STEP_ASIDE_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long gossip sleeps if there is nothing to do.
 pub(crate) const GOSSIP_IDLE: Duration = Duration::from_secs(1);

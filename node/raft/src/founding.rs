@@ -49,7 +49,7 @@ impl ControlPlane {
             .filter(|(id, _)| voters.contains(id))
             .map(|(id, node)| (id.raft_number(), RaftNode { id, bus: node.addresses.bus() }))
             .collect();
-        self.heard.hear();
+        self.candidate.hear();
         match self.raft.initialize(voters).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => return Err(FoundError::Group(error.to_string())),

@@ -52,7 +52,7 @@ use std::{
 
 use bus::{Bus, Malformed, limits::ANSWER_MAX};
 use futures_util::future::BoxFuture;
-use node_cluster::{ClusterMap, MapCommand, MapEvent, NodeId, Refused, Term};
+use node_cluster::{ClusterMap, MapCommand, MapEvent, NodeId, Refused, Term, limits::ELECTION};
 use openraft::{
     Config, Raft, SnapshotPolicy,
     error::{CheckIsLeaderError, ClientWriteError, Fatal, RaftError},
@@ -66,11 +66,10 @@ use tokio::{
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use self::{
-    elections::{Elections, Heard},
+    elections::{Candidate, Elections},
     limits::{
-        CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ELECTION, ENTRIES_BEHIND_MAX,
-        ENTRIES_KEPT, ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, HEARTBEAT, LEADER_PAUSE, PROPOSAL_MAX,
-        SNAPSHOT_MAX,
+        CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ENTRIES_BEHIND_MAX, ENTRIES_KEPT,
+        ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, HEARTBEAT, LEADER_PAUSE, PROPOSAL_MAX, SNAPSHOT_MAX,
     },
     network::{Failure, Message, Network, RaftResponse, Request},
     store::{Disk, LogStore, MapMachine, Promises},
@@ -100,7 +99,7 @@ pub struct ControlPlane {
     leadership: watch::Receiver<Leadership>,
     /// Tells what is on this node's disk.
     promises: Promises,
-    heard: Arc<Heard>,
+    candidate: Arc<Candidate>,
     /// The tasks that update `leadership` and stand for election, until `shutdown` takes them.
     tasks: Mutex<Option<[JoinHandle<()>; 2]>>,
     /// Cancelled once the file is closed.
@@ -216,7 +215,7 @@ impl ControlPlane {
     ) -> Result<Self, StartError> {
         let (publish, map) = watch::channel(Arc::new(ClusterMap::new()));
         let machine = MapMachine::open(disk.clone(), publish.clone()).await?;
-        let (promises, heard) = (disk.promises(), Arc::new(Heard::new()));
+        let (promises, candidate) = (disk.promises(), Arc::new(Candidate::new(me.raft_number(), is_witness)));
         let addresses = Arc::new(Addresses::new(map.clone()));
         let network = Network { bus, addresses, promises: promises.clone() };
         let raft = Raft::new(me.raft_number(), config(), network.clone(), LogStore::new(disk), machine).await?;
@@ -228,7 +227,7 @@ impl ControlPlane {
             raft: raft.clone(),
             network: network.clone(),
             promises: promises.clone(),
-            heard: heard.clone(),
+            candidate: candidate.clone(),
             is_witness,
         };
         let tasks = Mutex::new(Some([following, tokio::spawn(elections.run())]));
@@ -241,7 +240,7 @@ impl ControlPlane {
             publish,
             leadership,
             promises,
-            heard,
+            candidate,
             tasks,
             closed,
             is_witness,
@@ -417,7 +416,7 @@ impl ControlPlane {
                 let Ok(response) = self.raft.install_full_snapshot(vote, snapshot).await else {
                     return RaftResponse::Stopped;
                 };
-                self.heard.hear();
+                self.candidate.hear();
                 self.once_written(RaftResponse::Snapshot(response.vote), self.promises.until_all_written()).await
             }
             Request::Propose(command) => match self.decide(command, None, Instant::now() + PROPOSAL_MAX).await {
@@ -435,7 +434,7 @@ impl ControlPlane {
         let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
         let Ok(response) = self.raft.append_entries(request).await else { return RaftResponse::Stopped };
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.heard.hear();
+            self.candidate.hear();
         }
         let Some(claimed) = last.or(before).filter(|_| response.is_success()) else {
             return RaftResponse::Append(response);
@@ -459,12 +458,12 @@ impl ControlPlane {
 
     /// Answers a node that stands for election.
     async fn vote(&self, request: VoteRequest<Number>) -> RaftResponse {
-        if let Some(own) = self.heard.outbids(&request.vote) {
+        if let Some(own) = self.candidate.outbids(&request.vote) {
             return RaftResponse::Vote(VoteResponse::new(own, self.promises.last_entry(), false));
         }
         match self.raft.vote(request).await {
             Ok(response) if response.vote_granted => {
-                self.heard.hear();
+                self.candidate.hear();
                 self.once_written(RaftResponse::Vote(response), self.promises.until_voted()).await
             }
             Ok(response) => RaftResponse::Vote(response),

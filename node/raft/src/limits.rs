@@ -6,25 +6,13 @@ use bus::{
     Channel,
     limits::{ANSWER_MAX, frame_bytes_max},
 };
+use node_cluster::limits::BALLOT;
 
 /// How often the leader sends heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(50);
 
-/// How long a follower waits for a heartbeat before it stands for election: a random time between these two, drawn
-/// again for each attempt. The wait begins once voters are free to replace the leader, which takes the longer of the
-/// two times. With these values a new leader was elected 650 ms after the previous one had failed. Disk writes take
-/// additional time: see `elections`.
-pub const ELECTION: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(400));
-
 /// The longest pause between two checks whether this node should stand for election; shorter than any election timeout.
 pub const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How much longer a voting gateway waits before it stands for election, so that every node has its turn first.
-pub const WITNESS_WAIT: Duration = Duration::from_secs(1);
-
-/// How long an attempt to collect votes may take: on fast disks, and on the slowest. It ends earlier if all voters have
-/// answered.
-pub const BALLOT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// How long the leader waits for new entries to reach its own disk before it sends a heartbeat without them. Together
 /// with [`ENTRIES_WAIT`] it must leave time for the round trip: openraft gives up after [`HEARTBEAT`].

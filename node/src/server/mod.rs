@@ -26,7 +26,7 @@ use std::{
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
 use geo_link_core::stream::next_stretch;
-use node_cluster::Place;
+use node_cluster::{Place, limits::MARK_OVERDUE};
 use node_commands::swap::Swap;
 use node_store::{
     Store,
@@ -39,7 +39,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
+    limits::{TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
     machine::crowding::Crowding,
     machine::process,
     parts::{

@@ -151,6 +151,13 @@ impl Followers {
         self.nodes.values().map(|follower| follower.until).min()
     }
 
+    /// Returns the connected followers, the one with the most data first.
+    pub fn heirs(&self) -> Vec<NodeId> {
+        let mut online: Vec<_> = self.iter().filter(|(_, follower)| follower.is_online).collect();
+        online.sort_by_key(|(_, follower)| std::cmp::Reverse(follower.until));
+        online.into_iter().map(|(node, _)| node).collect()
+    }
+
     /// Returns whether a follower of this feed is connected, and has everything that existed when it connected.
     pub fn is_online(&self, node: NodeId, since: Epoch) -> bool {
         self.has_all_as_of(node, since, Duration::ZERO)

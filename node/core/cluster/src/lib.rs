@@ -47,13 +47,15 @@
 //!
 //! # Failures
 //! Gossip detects nodes that do not answer. A node has failed when a majority of the shards suspects it; only then, and
-//! only through the map, does the leader act.
+//! only through the map, does the leader act. A lost leader is replaced by an [`election`]. A primary that stops, or whose
+//! disk fails, hands over by itself: see [`step_aside`].
 
 mod assignment;
 mod clocks;
 mod command;
 pub mod control;
 mod controller;
+pub mod election;
 pub mod feeds;
 mod followers;
 pub mod gateways;
@@ -74,6 +76,7 @@ mod regions;
 mod rejoin;
 mod routing;
 pub mod sequencer;
+pub mod step_aside;
 mod tenure;
 mod texts;
 mod transfers;

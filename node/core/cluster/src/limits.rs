@@ -85,3 +85,32 @@ pub const CLOCK_PARTNERS_MAX: usize = 32;
 
 /// How many runs in a row a primary may stop before it has loaded its snapshot. Policy: the next one may start empty.
 pub const SNAPSHOT_UNUSED_RUNS_MAX: usize = 8;
+
+/// How long a follower waits for a heartbeat before it stands for election: a random time between these two, drawn
+/// again for each attempt. The wait begins once voters are free to replace the leader, which takes the longer of the
+/// two times. With these values a new leader was elected 650 ms after the previous one had failed. Disk writes take
+/// additional time: see [`election`](crate::election).
+pub const ELECTION: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(400));
+
+/// How much longer a voting gateway waits before it stands for election, so that every node has its turn first.
+pub const WITNESS_WAIT: Duration = Duration::from_secs(1);
+
+/// How long an attempt to collect votes may take: on fast disks, and on the slowest. It ends earlier if all voters have
+/// answered.
+pub const BALLOT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
+
+/// How often in a row no replica without a full copy may answer a stopping primary. Policy: it does not wait for them.
+pub const LEAVE_ASKS: usize = 3;
+
+/// How often it tries to hand over to replicas that have a full copy. Policy: it stops, and one of them is promoted
+/// when the other nodes notice.
+pub const LEAVE_TRIES: usize = 3;
+
+/// How long a primary with a failed disk waits after no replica could take over. A failed hand-over makes clients wait,
+/// while this node can still serve reads.
+pub const STEP_ASIDE_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long the disk may take to write a mark that is due. This is many times longer than a merely slow disk needs.
+///
+/// Policy: a primary hands its slots over to a replica; if there is none, writes are refused.
+pub const MARK_OVERDUE: Duration = Duration::from_secs(2);

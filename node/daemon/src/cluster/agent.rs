@@ -3,7 +3,7 @@
 //!
 //! The sequencer decides how this node follows the cluster map, hands over and moves slots. The agent tells it what
 //! happens, and carries out its effects: `work` has those that take time. Other files hold further parts of the agent:
-//! `hand_over` has the requests that make a replica the primary, `step_aside` decides when to hand over without a
+//! `hand_over` has the requests that make a replica the primary, `step_aside` hands over without a
 //! request, `outside` reports for a node that Raft has left, `finding` finds the other nodes after addresses have
 //! changed, `clocks` compares clocks, and `regions` follows changes of other regions.
 //!
@@ -38,7 +38,7 @@ use node_cluster::{
     control::{Introduction, Request, Response},
     sequencer::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
 };
-use raft::ControlPlane;
+use raft::{ControlPlane, ProposeError};
 use tokio::{
     sync::{Notify, futures::Notified, mpsc, oneshot, watch},
     task::JoinSet,
@@ -310,6 +310,7 @@ impl NodeAgent {
         match self.parts.plane.propose(command, patience).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(refused)) => Err(Declined::Refused(refused)),
+            Err(ProposeError::NoLeader) => Err(Declined::NoLeader),
             Err(error) => Err(Declined::Undecided(error.to_string())),
         }
     }

@@ -66,6 +66,7 @@ impl Region {
             }
             What::Dial(connection) => self.dial(index, connection),
             What::Pump(connection) => self.pump(index, connection),
+            What::Leave(has_worked) => self.leave(index, has_worked),
             What::HandOver(to) => self.hand_over(index, to),
             What::Request(request) => self.request(index, request),
             What::Turn(turn) => self.turn(index, *turn),
@@ -117,7 +118,7 @@ impl Region {
                 self.fail_now(self.raft.leader.0);
             }
         } else if let Some(proposer) = proposer {
-            self.tell(proposer, undecided());
+            self.tell(proposer, Outcome::Failed(Declined::NoLeader));
         }
     }
 
@@ -254,7 +255,7 @@ impl Region {
         self.cut_off.is_some_and(|(one, _)| one == index)
     }
 
-    fn is_running(&self, (index, run): ProcessId) -> bool {
+    pub(super) fn is_running(&self, (index, run): ProcessId) -> bool {
         let process = &self.processes[index];
         process.node.run == run && process.is_up && !process.is_stopped
     }

@@ -44,6 +44,8 @@ pub(crate) enum Event {
     Heal(usize),
     /// A node saves a snapshot, or nodes stop with one.
     Save,
+    /// A node is told to shut down.
+    Stop,
     /// A leader is deposed, or a node is suspected, for no reason.
     Disturb,
     /// A node is no longer suspected for no reason.
@@ -76,6 +78,8 @@ pub(crate) enum What {
     Pump(u64),
     /// An operator asks a primary to hand over.
     HandOver(NodeId),
+    /// A step of a shutdown has worked, or not.
+    Leave(bool),
     Request(Request),
     Turn(Box<Turn>),
     Wait {

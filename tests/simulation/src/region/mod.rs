@@ -28,6 +28,7 @@ mod commands;
 mod control;
 mod events;
 mod feeds;
+mod leaving;
 mod load;
 mod members;
 mod misrule;
@@ -54,6 +55,7 @@ use std::{
 use clock::{Offset, RegionId, State, Time};
 use node_cluster::{
     Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId, Unused,
+    sequencer::RequestId, step_aside::Leaving,
 };
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use rand::{RngExt, SeedableRng};
@@ -160,6 +162,11 @@ pub struct Region {
     attempts: u64,
     /// Whether shards that take slots lose their replicas for a while, and then their primaries.
     loses_replicas: bool,
+    /// Whether nodes are restarted in order.
+    is_rolling: bool,
+    /// The shutdown that is going on, and the request of its node for a hand-over.
+    leaving: Option<Leaving>,
+    leaving_request: Option<(usize, RequestId)>,
     /// Whether there is unrest in the control plane.
     is_restless: bool,
     /// The node whose messages are held back, and until when; only in unrest.
@@ -288,6 +295,9 @@ impl Region {
             values: 0,
             attempts: 0,
             loses_replicas: false,
+            is_rolling: false,
+            leaving: None,
+            leaving_request: None,
             is_restless: false,
             slow: None,
             wrong: None,
@@ -384,6 +394,9 @@ impl Region {
         if self.make.has_snapshots {
             self.after_ms(SAVE_MS * self.make.pace, Event::Save);
         }
+        if self.is_rolling {
+            self.after_ms(leaving::STOP_MS, Event::Stop);
+        }
         if self.is_restless {
             self.after_ms(DISTURB_MS, Event::Disturb);
         }
@@ -430,6 +443,7 @@ impl Region {
             return self.is_well_alone();
         }
         self.cut_off.is_none()
+            && self.leaving.is_none()
             && self.silent.is_empty()
             && self.processes.iter().all(|process| process.is_up && !process.is_stopped)
             && self.shards().all(|(id, shard)| {
@@ -541,6 +555,7 @@ impl Region {
             Event::LoseReplica(index) => self.lose_replica(index),
             Event::FailParty(index) => self.fail_party(index),
             Event::Heal(index) => self.heal(index),
+            Event::Stop => self.stop_in_order(),
             Event::Save => self.save_or_stop(),
             Event::Disturb => self.disturb(),
             Event::Trust(index) => _ = self.silent.remove(&index),

@@ -129,6 +129,10 @@ impl Region {
             }
             Effect::Report => self.soon(index, 1, What::Report),
             Effect::Begin(id, work) => self.work(index, id, work),
+            Effect::Answer(request, outcome) if self.leaving_request == Some((index, request)) => {
+                self.leaving_request = None;
+                self.soon(index, 1, What::Leave(outcome.is_ok()));
+            }
             Effect::Answer(request, outcome) => {
                 if let Some((by, work)) = self.processes[index].asked.remove(&request) {
                     let response =
@@ -221,7 +225,7 @@ impl Region {
         }
     }
 
-    fn new_request(&mut self, index: usize) -> RequestId {
+    pub(super) fn new_request(&mut self, index: usize) -> RequestId {
         self.processes[index].requests += 1;
         RequestId(self.processes[index].requests)
     }

@@ -52,6 +52,11 @@ fn old_snapshots_undo_no_replicated_write() {
 }
 
 #[test]
+fn rolling_restart_without_snapshots_loses_nothing() {
+    run_all(Weather::Rolling);
+}
+
+#[test]
 fn same_seed_makes_the_same_world() {
     for (seed, weather) in
         [(1, Weather::Calm), (2, Weather::Stormy), (3, Weather::Restless), (4, Weather::ReplicasAway)]
@@ -80,11 +85,14 @@ enum Weather {
     Restarts,
     /// Any node stops with a snapshot, or fails and finds an old one.
     StormyRestarts,
+    /// One node after the other shuts down in order, and starts empty.
+    Rolling,
 }
 
 impl Weather {
     fn region(self, seed: u64, broken: Option<Broken>) -> Region {
         match self {
+            Self::Rolling => Region::with_rolling_restarts(seed),
             Self::Calm => Region::alone(seed, false, broken),
             Self::Stormy => Region::alone(seed, true, broken),
             Self::ReplicasAway => Region::with_replicas_away(seed, broken),
@@ -97,6 +105,7 @@ impl Weather {
     /// Returns a prefix of the test's name, for the command that replays a seed.
     const fn test(self) -> &'static str {
         match self {
+            Self::Rolling => "rolling_restart",
             Self::Calm => "key_is_linearizable",
             Self::Stormy => "replicated_writes",
             Self::ReplicasAway => "freshly_moved_slots",

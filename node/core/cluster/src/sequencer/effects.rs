@@ -108,6 +108,9 @@ pub enum Declined {
     /// The map does not allow the change.
     #[error("{0}")]
     Refused(#[from] Refused),
+    /// No leader has taken the change, so the map is as it was.
+    #[error("no leader was reached in time")]
+    NoLeader,
     /// It is not known whether the map has changed.
     #[error("{0}")]
     Undecided(String),
