@@ -165,10 +165,9 @@ impl<'a> Share<'a> {
         (self.last, self.cells) = (stamp, Cells::of(self.first, lowered));
     }
 
-    /// Leaves out what is taken, for a node that does not know of taking.
-    pub(super) fn drop_taken(&mut self, shape: Shape) {
-        self.cells = self.terms(shape).into_owned();
-        self.taken = None;
+    /// Returns the last stamp of the state that is taken.
+    pub(super) fn taken_until(&self) -> Option<Stamp> {
+        self.taken.as_ref().map(|taken| taken.last)
     }
 
     /// Returns the number of cells that had begun in the state that is taken.

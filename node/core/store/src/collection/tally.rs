@@ -317,10 +317,10 @@ impl<'a> Tally<'a> {
         self.shares.retain(|share| !(is_idle(share) && has_forgotten(share.last)));
     }
 
-    /// Returns the same member for a node that does not know of taking; `None` if nothing is taken.
+    /// Returns the same member for a node that does not know of taking; `None` if nothing is taken. A removal
+    /// ends all up to the latest state that is taken.
     pub(super) fn without_taken(mut self, shape: Shape) -> Option<Written> {
-        self.shares.iter().find(|share| share.is_touched())?;
-        self.shares.iter_mut().for_each(|share| share.drop_taken(shape));
+        self.remove_until(self.shares.iter().filter_map(Share::taken_until).max()?);
         self.write(shape)
     }
 

@@ -1,6 +1,6 @@
 //! What has read a key removes only what it has read.
 
-use node_store::{Sabotage, Store};
+use node_store::{Sabotage, Store, Vocabulary};
 use rand::RngExt;
 
 use super::{
@@ -9,6 +9,7 @@ use super::{
     regions_with,
 };
 use crate::support::{
+    at_ms,
     nodes::{Link, fill, read, run, settle, transact},
     seeds::{sample, variable},
 };
@@ -153,4 +154,21 @@ fn drain(store: &Store, index: usize, ms: u64) -> i64 {
 
 fn sum_of(lines: &[String]) -> i64 {
     lines.iter().filter_map(|line| line.parse::<i64>().ok()).sum()
+}
+
+#[test]
+fn regions_agree_on_a_counter_that_was_drained_before_a_link_told_of_an_older_region() {
+    for (later, expected) in [(0, &[][..]), (1, &["1"])] {
+        let [us, eu] = &regions_with(&[]);
+        run(eu, "INCRBY k 5", 100);
+        // No watermark follows, so the drain has to take the share.
+        Link::new(eu, us, 101).step(at_ms(101), 1, || {});
+        assert_eq!(run(us, "GETDEL k", 102), ["5"]);
+        (0..later).for_each(|_| _ = run(eu, "INCR k", 2_000));
+        for mut link in [Link::new(us, eu, 2_001), Link::new(eu, us, 2_001)] {
+            link.feed.set_vocabulary(Vocabulary::Collections);
+            link.flow(2_001);
+        }
+        assert_eq!([us, eu].map(|store| run(store, "GET k", 2_002)), [expected; 2]);
+    }
 }
