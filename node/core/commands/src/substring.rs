@@ -66,7 +66,7 @@ pub fn setrange(call: &mut Call<'_, '_, '_>) -> Done {
             key.overwrite_string(offset, part)?;
         }
         key.notify(Class::String, "setrange");
-        Ok(key.string_length()?)
+        Ok(key.string_length()?.max(offset + part.len()))
     })?;
     call.reply.count(length);
     Ok(())
@@ -88,7 +88,8 @@ pub fn append(call: &mut Call<'_, '_, '_>) -> Done {
             key.overwrite_string(end, part)?;
         }
         key.notify(Class::String, "append");
-        Ok(key.string_length()?)
+        // A string that waits for its older part may still be hidden.
+        Ok(key.string_length()?.max(part.len()))
     })?;
     call.reply.count(length);
     Ok(())

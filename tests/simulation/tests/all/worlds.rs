@@ -136,7 +136,7 @@ fn bystanders_detects_doubt_of_a_whole_slot() {
 #[test]
 fn streams_detects_a_write_that_ends_what_was_evicted() {
     // These worlds are calm, have streams, and evict only what all regions have.
-    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 51);
+    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 60);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 7);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 6);
 }
 
 #[test]
@@ -341,19 +341,19 @@ shows! {
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
     winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
-    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
+    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 1,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
-    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 2,
+    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 12,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 20,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 195,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 8,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 17,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
-    flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 2,
+    flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
     waits_detects_a_token_that_does_not_wait: AwaitsNothing to "waits" false 1,
     waits_detects_a_wait_for_no_region: WaitsForNoRegion to "waits" false 1,

@@ -212,10 +212,12 @@ impl Collection {
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
             is_level && (has_expiry || self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older))
         };
+        // Agreement: a fold clears what the remainder leaves out, but does not end it.
+        let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
         let is_first = sent.born > Stamp::ZERO || piece.extent == Extent::Changes && sent.named > before.named;
         merged.is_missed |= !has_got_copy
             && is_first
-            && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more());
+            && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more() || has_folded());
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !piece.is_resent(witness);

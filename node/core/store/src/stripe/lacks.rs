@@ -289,9 +289,7 @@ impl Stripe {
     /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
     pub(crate) fn ask(&mut self, key @ (slot, name): &LackKey, region: RegionId, began: Time, now: Time) -> bool {
         let at = self.address(*slot, name);
-        if self.find(at, name).is_some_and(|handle| self.stop_hiding(*slot, handle)) {
-            self.note_regained(at, now);
-        }
+        self.find(at, name).into_iter().for_each(|handle| _ = self.stop_hiding(*slot, handle));
         let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
         let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
         let held = self.find(at, name).map(|handle| Entry::at(&self.heap, handle));

@@ -152,7 +152,12 @@ impl Stripe {
         let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
         if is_due {
             let key = held.key().to_vec();
-            self.expire_collection(self.address(slot, &key), &key, end.unwrap_or(Stamp::ZERO));
+            let at = self.address(slot, &key);
+            self.expire_collection(at, &key, end.unwrap_or(Stamp::ZERO));
+            if end.is_none() && self.may_stamp(slot) {
+                // A replica may have forgotten it while it was hidden.
+                self.note_regained(at, Time::ZERO);
+            }
         }
         is_due
     }

@@ -230,7 +230,8 @@ impl Collection {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
             if is_lacking {
                 // It may only have been dropped. A whole copy will tell, unless every region has seen what is forgotten.
-                if !(term.time <= head.lost && witness.is_settled(gone)) {
+                // Finality: a source that hides the sum may itself have it from a region that has missed a removal.
+                if !(term.time <= head.lost && witness.is_settled(gone) && (can_vouch || witness.is_copy())) {
                     head.lack(term);
                 }
             } else if let Some(news) = news {

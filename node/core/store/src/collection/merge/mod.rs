@@ -74,7 +74,7 @@ impl Collection {
         self.merge_creation(piece, dropped, witness, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
-        self.conclude(piece, &before, dropped, witness, &mut merged);
+        self.conclude(piece, &before, witness, &mut merged);
         merged
     }
 
@@ -94,8 +94,8 @@ impl Collection {
         }
     }
 
-    /// Compares the result with the state `before`, and with the piece, which leaves out what its source has `dropped`.
-    fn conclude(&self, piece: &Content<'_>, before: &Head, dropped: Time, witness: &impl Witness, merged: &mut Merged) {
+    /// Compares the result with the state `before`, and with the piece.
+    fn conclude(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness, merged: &mut Merged) {
         // A source that lacks a part does not name the write that has cleared the key.
         // And a later fold hides from a replica that some of its patches were deleted.
         let has_patches =
@@ -104,7 +104,7 @@ impl Collection {
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.is_missed |=
             self.is_missed_by(piece, witness) || self.outlasts_remainder(piece, before, witness, merged);
-        if dropped.max(before.dropped) > Time::ZERO {
+        if piece.head.dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, witness, merged);
         }
         merged.has_changed =

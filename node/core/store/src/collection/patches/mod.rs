@@ -135,11 +135,10 @@ impl Collection {
     fn follow_fold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (head, base) = (&self.head, piece.head.base);
         let sent = piece.leaf.members().next().filter(|_| piece.base() == Some(base)).and_then(|sent| sent.value);
-        // A write stays: a fold without the older part would replace the real base everywhere. If the fold includes the
-        // creation of a remainder, every region has had its time to send that part.
-        let is_all = witness.is_copy() || head.born <= base && head.lacks.0.is_empty();
+        // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
+        let is_all = witness.is_copy() && piece.can_vouch();
         let is_level = head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && is_all;
-        let has_arrived = sent.is_some() || witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
+        let has_arrived = sent.is_some() || is_all || witness.has_all_until(base.time);
         let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
         // Agreement: the base may also be a converted counter, whose increments have ended here.
         let own = image.as_ref().filter(|image| sent.is_none() || image.ends_with(base, piece.shape));

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::support::{
     at_ms,
-    nodes::{Link, evict, links, node, read, run, settle, settle_and_ask, tend, transact},
+    nodes::{Link, evict, links, node, read, run, settle, settle_and_ask, settle_first, tend, transact},
     seeds::{sample, variable},
 };
 
@@ -208,6 +208,21 @@ fn remainder_fetches_the_value_that_it_has_dropped_and_does_not_take_it_for_a_fo
     Link::new(us, eu, 10).flow(10);
     let ms = settle_and_ask(&[us, eu], 11);
     assert_eq!([us, eu].map(|store| run(store, "GET k", ms)), [["base+eu+us"]; 2]);
+}
+
+#[test]
+fn remainder_is_completed_by_a_region_that_has_folded_beyond_it() {
+    let [us, eu] = &regions_with(&[]);
+    run(us, "APPEND k a", 5);
+    settle(&[us, eu], 6);
+    run(us, "APPEND k b", 10);
+    // The frontier of the second region stands still, as beside a replica that is down.
+    (1..8).for_each(|second| settle_first(us, eu, 1_000 * second));
+    assert!(is_plain(us, "k"));
+    evict(eu, "k", 8_000);
+    run(eu, "APPEND k c", 8_001);
+    let ms = settle_and_ask(&[eu, us], 8_002);
+    assert_eq!([us, eu].map(|store| run(store, "GET k", ms)), [["abc"]; 2]);
 }
 
 /// The keys, and whether one server gives the right result. It does not if appends meet other patches.

@@ -45,12 +45,14 @@ pub(super) enum Step {
     HandOver,
     /// Some seconds pass, and all regions exchange everything.
     Settle,
-    /// The same, and then a region has no room for its tombstones. Only a dead one has missed them.
+    /// The same, but the frontier of one region stands still.
+    Stall,
+    /// All regions settle, and then one has no room for its tombstones. Only a dead one has missed them.
     Overflow,
 }
 
 /// Each step with its name, the number of its regions, and its weight in a draw.
-const KINDS: [(Step, &str, usize, usize); 17] = [
+const KINDS: [(Step, &str, usize, usize); 18] = [
     (Step::Write(0), "add", 1, 18),
     (Step::Write(1), "set", 1, 6),
     (Step::Write(2), "remove", 1, 6),
@@ -67,6 +69,7 @@ const KINDS: [(Step, &str, usize, usize); 17] = [
     (Step::Copy, "copy", 1, 6),
     (Step::HandOver, "hand-over", 1, 3),
     (Step::Settle, "settle", 0, 5),
+    (Step::Stall, "stall", 1, 4),
     (Step::Overflow, "overflow", 1, 3),
 ];
 

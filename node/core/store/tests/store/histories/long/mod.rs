@@ -14,8 +14,8 @@ use self::history::{History, Step};
 use crate::support::{
     at_ms,
     nodes::{
-        Link, WATCHED, ask, forget_early, node, read, replica_among, run, send_all, settle, settle_and_ask, tend,
-        transact, try_to_evict,
+        Link, WATCHED, ask, forget_early, links, node, read, replica_among, run, send_all, settle, settle_and_ask,
+        tend, transact, try_to_evict,
     },
     origin,
     seeds::Seeds,
@@ -129,6 +129,14 @@ impl Regions {
             Step::Overflow => {
                 self.take(number, Step::Settle, [0; 2]);
                 forget_early(&self.primaries[at], self.ms);
+            }
+            Step::Stall => {
+                for _ in 0..3 {
+                    self.ms += 1_500;
+                    let mut links = links(&Vec::from_iter(stores), self.ms);
+                    (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(self.ms)));
+                    (0..stores.len()).filter(|index| *index != at).for_each(|index| tend(&stores[index], self.ms));
+                }
             }
             Step::Settle => {
                 self.ms += 1_500;
