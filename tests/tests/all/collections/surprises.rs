@@ -6,6 +6,7 @@ use std::{collections::HashMap, thread, time::Duration};
 use anyhow::{Result, ensure};
 use meridian_tests::{Lab, Region, of_one_node, until, verify, with_lab};
 use redis::Value;
+use serde_json::json;
 
 /// Longer than the clocks of two processes differ, and than the span of a cell.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,7 +22,7 @@ struct Surprise {
     after: (&'static str, &'static str),
 }
 
-const SURPRISES: [Surprise; 9] = [
+const SURPRISES: [Surprise; 10] = [
     Surprise {
         kind: "value",
         before: "DEL value",
@@ -72,6 +73,12 @@ const SURPRISES: [Surprise; 9] = [
     },
     Surprise {
         kind: "eviction",
+        before: "SADD unsent old",
+        during: [("EXISTS unsent", "0"), ("SADD unsent later", "1")],
+        after: ("SMEMBERS unsent", "later"),
+    },
+    Surprise {
+        kind: "eviction",
         before: "SADD extended old",
         during: [("EXPIRE extended 1000", "1"), ("SADD extended new", "1")],
         after: ("SMEMBERS extended", "new"),
@@ -92,6 +99,12 @@ fn each_surprise_ends_as_documented_and_is_counted() {
         say(a, "SADD withheld old")?;
         lab.until_caught_up()?;
         lab.wan.partition(&["b"])?;
+        // A connection that survives the cut would still deliver the change.
+        lab.wan.change("a", "b", &json!({"state": "reset"}))?;
+        until("the link is down", || Ok((a.metric(r#"meridian_link_up{from="a",to="b"}"#)? == 0.0).then_some(())))?;
+        say(a, &format!("SADD unsent {}", "too-large-to-keep".repeat(200)))?;
+        say(a, "EXPIRE unsent 1000")?;
+        evict_what_expires(a, "unsent")?;
         // Only region b sees this expiry pass, since the later one of region a replaces it.
         say(b, "PEXPIRE extended 500")?;
         thread::sleep(PAUSE);
