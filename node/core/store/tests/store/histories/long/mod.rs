@@ -6,6 +6,8 @@
 
 mod history;
 
+use std::collections::BTreeSet;
+
 use clock::Time;
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::{Claim, Feed, Intake, Store};
@@ -48,7 +50,8 @@ const KEYS: [(&str, &str, [&str; 4]); 15] = [
 struct Regions {
     primaries: Vec<Store>,
     replicas: Vec<Store>,
-    have_evicted: Vec<bool>,
+    /// The keys that each region has evicted.
+    evicted: Vec<BTreeSet<&'static str>>,
     /// The number of regions, with a dead one.
     members: u8,
     /// One server that gets all writes.
@@ -60,8 +63,14 @@ impl Regions {
     fn new(&History { regions, has_dead_region, has_keys, .. }: &History) -> Self {
         let (members, alone) = (regions + u8::from(has_dead_region), node(1, 1, 1));
         let primaries: Vec<_> = (1..=members).map(|id| with_few_slots(node(id, members, 1_000))).collect();
-        let mut new =
-            Self { primaries, replicas: Vec::new(), have_evicted: vec![false; regions.into()], members, alone, ms: 1 };
+        let mut new = Self {
+            primaries,
+            replicas: Vec::new(),
+            evicted: vec![BTreeSet::new(); regions.into()],
+            members,
+            alone,
+            ms: 1,
+        };
         new.write(0, "large", &format!("HSET padding {}", "-".repeat(2_000)));
         if has_keys {
             new.take(100, Step::Write(0), [0; 2]);
@@ -90,16 +99,11 @@ impl Regions {
             }
             Step::Evict => {
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
-                KEYS.iter().for_each(|(key, ..)| self.have_evicted[at] |= try_to_evict(&stores[at], key, ms));
+                self.evict(at, |_| true);
             }
             // Without a frontier, a node cannot tell its changes from the rest.
             Step::EvictUnsent if stores[at].settings().frontier() == Time::ZERO => {}
-            Step::EvictUnsent => {
-                let replaces = |write: &&str| write.starts_with("DEL") || write.starts_with("SET ");
-                for (key, ..) in KEYS.iter().filter(|(.., writes)| !writes.iter().any(replaces)) {
-                    self.have_evicted[at] |= try_to_evict(&stores[at], key, ms);
-                }
-            }
+            Step::EvictUnsent => self.evict(at, |write| !write.starts_with("DEL") && !write.starts_with("SET ")),
             Step::Restart => {
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
                 self.replicas[at] = self.new_replica(at);
@@ -146,6 +150,12 @@ impl Regions {
         self.ms += 10;
     }
 
+    /// Evicts each key if all its writes meet a condition.
+    fn evict(&mut self, at: usize, condition: fn(&str) -> bool) {
+        let keys = KEYS.into_iter().filter(|(.., writes)| writes.iter().copied().all(condition)).map(|(key, ..)| key);
+        self.evicted[at].extend(keys.filter(|key| try_to_evict(&self.primaries[at], key, self.ms)));
+    }
+
     fn copy(&self, at: usize) {
         let (primary, replica) = (&self.primaries[at], &self.replicas[at]);
         Link::new(primary, replica, self.ms).flow(self.ms);
@@ -176,8 +186,9 @@ impl Regions {
             let expected = served(&self.alone, key, read, self.ms);
             let nodes = self.primaries.iter().chain(&self.replicas);
             let all: Vec<_> = nodes.map(|store| served(store, key, read, self.ms)).collect();
-            let mut judged = all.iter().zip(self.have_evicted.iter().cycle());
-            let is_right = judged.all(|(served, has_evicted)| *served == expected || *has_evicted && served.is_empty());
+            let mut judged = all.iter().zip(self.evicted.iter().cycle());
+            let is_right =
+                judged.all(|(served, evicted)| *served == expected || evicted.contains(key) && served.is_empty());
             (!is_right).then(|| (key, format!("{all:?} for {expected:?}")))
         };
         KEYS.into_iter().filter_map(judge).collect()
@@ -200,7 +211,7 @@ fn with_key(command: &str, key: &str) -> String {
     words.join(" ")
 }
 
-/// Returns what a reader gets, in any order of members; nothing for a miss.
+/// Returns what a reader gets, with sets and hashes sorted; nothing for a miss.
 fn served(store: &Store, key: &str, command: &str, ms: u64) -> String {
     if command == "GET" {
         return read(store, key.as_bytes(), ms).unwrap_or_default().escape_ascii().to_string();
@@ -208,7 +219,11 @@ fn served(store: &Store, key: &str, command: &str, ms: u64) -> String {
     let mut lines = run(store, &with_key(command, key), ms);
     lines.retain(|line| line != ":0");
     lines.iter_mut().for_each(|line| line.truncate(8));
-    lines.sort_unstable();
+    match command {
+        "SMEMBERS" => lines.sort_unstable(),
+        "HGETALL" => lines.as_chunks_mut::<2>().0.sort_unstable(),
+        _ => {}
+    }
     lines.join(" ")
 }
 
