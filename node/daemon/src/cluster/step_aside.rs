@@ -105,8 +105,8 @@ impl NodeAgent {
         answers.any(std::future::ready).await
     }
 
-    /// Returns who leads. After its part in the control plane has ended, this node knows nothing of leaders, but the
-    /// other nodes will have one.
+    /// Returns which node leads. After its part in the control plane has ended, this node knows nothing of leaders, but
+    /// the other nodes will have one.
     fn led(&self) -> Led {
         let leadership = self.parts.plane.leadership().borrow().clone();
         match leadership.leader {
