@@ -25,9 +25,8 @@ use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
-    collection::Unsent,
     limits::{LACK_ATTEMPTS_MAX, LACK_BYTES_MAX, LACK_KEY_BYTES_MAX, LACK_RETRY},
-    memory::{End, Entry, Handle, HeapFull, Item},
+    memory::{End, Entry, Handle, HeapFull},
     progress::Seen,
     records::{Address, Change, Expiry, Kind, Part, Record, State, bit},
 };
@@ -208,53 +207,11 @@ impl Stripe {
         self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.may_stamp(slot)
     }
 
-    /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
-    /// send one.
-    pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
-        let is_overdue = |lack: &Lack| {
+    /// Returns whether every region has had its time to answer for a key.
+    pub(super) fn is_overdue(&self, slot: Slot, key: &[u8], now: Time) -> bool {
+        self.lacks.keys.get(&(slot, key.into())).is_some_and(|lack| {
             u32::from(lack.attempts) > self.settings.peers().count_ones() || now > lack.since.after(2 * LACK_RETRY)
-        };
-        let waits = !self.lacks.keys.get(&(slot, key.into())).is_some_and(is_overdue);
-        waits.then(|| Unsent { region: self.hlc.origin().region(), after: self.settled(slot) })
-    }
-
-    /// Returns the time after which a third region may still bring what a collection lacks.
-    pub(super) fn awaited_after(&self, slot: Slot, key: &[u8], now: Time) -> Time {
-        let has_third = self.settings.peers().count_ones() > 1 && self.may_stamp(slot);
-        self.unsent(slot, key, now).filter(|_| has_third).map_or(Time::MAX, |unsent| unsent.after)
-    }
-
-    /// Returns whether an entry hides members that this region has written after all that is missing.
-    pub(super) fn hides_own_writes(&self, slot: Slot, held: Entry<'_>) -> bool {
-        let (own, key) = (self.hlc.origin().region(), held.key());
-        let is_asked = held.kind() == Kind::Evicted && self.lacks.contains(slot, key) && self.may_stamp(slot);
-        let stored = self.stored(held).filter(|stored| is_asked && !stored.view().is_empty());
-        stored.map(|stored| stored.head()).is_some_and(|head| {
-            let is_later = |write: Stamp| write.origin.region() == own && write.time > head.missing();
-            head.is_lacking()
-                && !head.lacks.0.is_empty()
-                && head.latest.iter().any(is_later)
-                && self.fetches(key, self.hlc.last())
         })
-    }
-
-    /// Makes a remainder of a collection that is about to be forgotten, if it [hides](Self::hides_own_writes) writes of
-    /// this region. Returns whether it does.
-    ///
-    /// A write stays: the missing ones may be lost for good, and then every region hides the later ones.
-    pub(super) fn stop_waiting(&mut self, slot: Slot, handle: Handle) -> bool {
-        let held = Entry::at(&self.heap, handle);
-        if !self.hides_own_writes(slot, held) {
-            return false;
-        }
-        let (key, newest) = (held.key().to_vec(), held.stamp());
-        let (at, stamp) = (self.address(slot, &key), self.issue(slot, newest, Time::ZERO));
-        self.log_change(slot, Item::key(slot, at.hash, stamp));
-        self.change_collection(at, &key, |collection| {
-            collection.give_up_missing();
-            collection.resend(stamp);
-        });
-        true
     }
 
     /// Returns whether other regions are being asked for a key.

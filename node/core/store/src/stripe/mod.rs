@@ -27,6 +27,7 @@ mod fills;
 pub(super) mod flush;
 mod folds;
 mod forget;
+mod hidden;
 mod incarnations;
 mod knowledge;
 mod known;

@@ -125,7 +125,7 @@ impl Stripe {
     }
 
     /// Ends a collection up to a stamp. Gives later members an expiry if they [need one](Collection::expire).
-    fn expire_collection(&mut self, at: Address, key: &[u8], end: Stamp) {
+    pub(super) fn expire_collection(&mut self, at: Address, key: &[u8], end: Stamp) {
         let (mut needed, mut greatest) = (None, Stamp::ZERO);
         self.change_collection(at, key, |it| (needed, greatest) = (it.expire(end), it.head.greatest()));
         if let Some(lifetime) = needed.filter(|_| self.may_stamp(at.slot)) {
@@ -139,27 +139,6 @@ impl Stripe {
     pub(super) fn is_partly_flushed(&self, slot: Slot, entry: Entry<'_>) -> bool {
         let flushed = || self.flush_stamp(slot, entry.key());
         self.stored(entry).is_some_and(|stored| stored.head().cleared < flushed() && flushed() < entry.stamp())
-    }
-
-    /// Stores a hidden collection again if it no longer has to wait: its creation has turned out to be over, or its
-    /// expiry has ended the older members for good, and with them what it lacks of those. Returns whether it was.
-    pub(super) fn stop_hiding(&mut self, slot: Slot, handle: Handle) -> bool {
-        let held = Entry::at(&self.heap, handle);
-        let Some(head) = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|it| it.head()) else {
-            return false;
-        };
-        let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
-        let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
-        if is_due {
-            let key = held.key().to_vec();
-            let at = self.address(slot, &key);
-            self.expire_collection(at, &key, end.unwrap_or(Stamp::ZERO));
-            if end.is_none() && self.may_stamp(slot) {
-                // A replica may have forgotten it while it was hidden.
-                self.note_regained(at, Time::ZERO);
-            }
-        }
-        is_due
     }
 
     /// Gives a new stamp to what a collection has beyond `horizon`.

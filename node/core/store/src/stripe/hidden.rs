@@ -1,0 +1,80 @@
+//! Hidden collections: they lack a part, so readers get a miss. This file says what they wait for, and for how long.
+
+use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::Stripe;
+use crate::{
+    collection::Unsent,
+    memory::{Entry, Handle, Item},
+    records::Kind,
+};
+
+impl Stripe {
+    /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
+    /// send one.
+    pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
+        let waits = !self.is_overdue(slot, key, now);
+        waits.then(|| Unsent { region: self.hlc.origin().region(), after: self.settled(slot) })
+    }
+
+    /// Returns the time after which a third region may still bring what a collection lacks.
+    pub(super) fn awaited_after(&self, slot: Slot, key: &[u8], now: Time) -> Time {
+        let has_third = self.settings.peers().count_ones() > 1 && self.may_stamp(slot);
+        self.unsent(slot, key, now).filter(|_| has_third).map_or(Time::MAX, |unsent| unsent.after)
+    }
+
+    /// Returns whether an entry hides members that this region has written after all that is missing.
+    pub(super) fn hides_own_writes(&self, slot: Slot, held: Entry<'_>) -> bool {
+        let (own, key) = (self.hlc.origin().region(), held.key());
+        let is_asked = held.kind() == Kind::Evicted && self.lacks.contains(slot, key) && self.may_stamp(slot);
+        let stored = self.stored(held).filter(|stored| is_asked && !stored.view().is_empty());
+        stored.map(|stored| stored.head()).is_some_and(|head| {
+            let is_later = |write: Stamp| write.origin.region() == own && write.time > head.missing();
+            head.is_lacking()
+                && !head.lacks.0.is_empty()
+                && head.latest.iter().any(is_later)
+                && self.fetches(key, self.hlc.last())
+        })
+    }
+
+    /// Makes a remainder of a collection that is about to be forgotten, if it [hides](Self::hides_own_writes) writes of
+    /// this region. Returns whether it does.
+    ///
+    /// A write stays: the missing ones may be lost for good, and then every region hides the later ones.
+    pub(super) fn stop_waiting(&mut self, slot: Slot, handle: Handle) -> bool {
+        let held = Entry::at(&self.heap, handle);
+        if !self.hides_own_writes(slot, held) {
+            return false;
+        }
+        let (key, newest) = (held.key().to_vec(), held.stamp());
+        let (at, stamp) = (self.address(slot, &key), self.issue(slot, newest, Time::ZERO));
+        self.log_change(slot, Item::key(slot, at.hash, stamp));
+        self.change_collection(at, &key, |collection| {
+            collection.give_up_missing();
+            collection.resend(stamp);
+        });
+        true
+    }
+
+    /// Stores a hidden collection again if it no longer has to wait: its creation has turned out to be over, or its
+    /// expiry has ended the older members for good, and with them what it lacks of those. Returns whether it was.
+    pub(super) fn stop_hiding(&mut self, slot: Slot, handle: Handle) -> bool {
+        let held = Entry::at(&self.heap, handle);
+        let Some(head) = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|it| it.head()) else {
+            return false;
+        };
+        let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
+        let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
+        if is_due {
+            let key = held.key().to_vec();
+            let at = self.address(slot, &key);
+            self.expire_collection(at, &key, end.unwrap_or(Stamp::ZERO));
+            if end.is_none() && self.may_stamp(slot) {
+                // A replica may have forgotten it while it was hidden.
+                self.note_regained(at, Time::ZERO);
+            }
+        }
+        is_due
+    }
+}
