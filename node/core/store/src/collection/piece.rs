@@ -172,6 +172,11 @@ impl<'a> Content<'a> {
         first.map(|first| first.without_tally().stamp)
     }
 
+    /// Returns whether the piece has a member that is not removed.
+    pub(crate) fn has_live_member(&self) -> bool {
+        self.leaf.members().any(|member| member.value.is_some())
+    }
+
     /// Returns whether the source still has the patches that a base with this stamp stands for.
     pub(super) fn has_unfolded(&self, base: Stamp) -> bool {
         let has_older = || self.leaf.members().any(|member| member.value.is_some() && member.stamp <= base);

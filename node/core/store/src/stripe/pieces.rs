@@ -191,7 +191,7 @@ impl Stripe {
         self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
     }
 
-    /// Returns the conflict of a piece with all that readers see of its key, if there is one.
+    /// Returns the conflict of a piece with all that readers see of its key, or with its delete, if there is one.
     fn conflict_of_keys(
         &self,
         slot: Slot,
@@ -201,6 +201,11 @@ impl Stripe {
         now: Time,
     ) -> Option<(Clash, Stamp, Stamp)> {
         let (own, &Head { top, cleared, is_anew, .. }) = (held.stamp(), &sent.head);
+        if held.kind() == Kind::Tombstone && !held.is_collection() {
+            // The other region may never see this conflict: after the merge, the delete travels inside a piece.
+            let outlasts = cleared < own && own < top && !sent.shape.is_string() && sent.has_live_member();
+            return (outlasts && self.are_concurrent(slot, own, top, sender.row)).then_some((Clash::Delete, own, top));
+        }
         if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
             return None;
         }

@@ -17,7 +17,7 @@ use crate::{
 impl Collection {
     /// Merges what has ended, the shape and the expiry.
     pub(super) fn merge_head(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
-        self.note_clearing(&piece.head, witness, merged);
+        self.note_clearing(piece, witness, merged);
         self.break_rules(piece, witness);
         self.end_if_expired(piece, witness, merged);
         self.merge_shape(piece);
@@ -72,8 +72,14 @@ impl Collection {
     }
 
     /// Notes what a delete or a replacement is about to end: concurrent increments, or a newcomer's members.
-    fn note_clearing(&self, sent: &Head, witness: &impl Witness, merged: &mut Merged) {
-        if sent.cleared <= self.head.cleared {
+    fn note_clearing(&self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+        let (sent, head) = (&piece.head, &self.head);
+        if sent.cleared < head.cleared && piece.shape == Shape::Counter {
+            let last = Tally::of(piece.leaf.members().next()).straddling(head.cleared);
+            last.into_iter()
+                .for_each(|last| merged.note_if_concurrent(Clash::Increment, head.written(), last, witness));
+        }
+        if sent.cleared <= head.cleared {
             return;
         }
         if self.members.shape == Shape::Counter {
