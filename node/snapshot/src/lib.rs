@@ -6,7 +6,7 @@
 //!
 //! A snapshot is an old copy, and any of its keys may have been deleted since. The [`Header`] decides whether a node
 //! may load it. A snapshot also says what its node had seen, so its primary or other regions send only the rest. If no
-//! other region is there, the node [keeps](KeptStep) it for later.
+//! other region is there, the node [keeps](KeptMerge) it for later.
 //!
 //! # The file
 //! ```text
@@ -32,7 +32,7 @@ mod write;
 pub use self::{
     block::{PARTS, seal},
     header::{Header, Start, Unfit, Unserved},
-    kept::KeptStep,
+    kept::{KeptFacts, KeptMerge, KeptRole, KeptStep},
     read::{Block, Loader, ReadError, Reader},
     schedule::Schedule,
     write::{WriteError, Writer},

@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX, REGION_RECHECK},
     parts::{
-        cluster::replication::{RegionRoute, traffic},
+        cluster::replication::{RegionRoute, catch_up_traffic, traffic},
         snapshots::Merge,
     },
     server::Server,
@@ -225,20 +225,28 @@ impl Links {
     /// Waits until other regions have sent all that a loaded snapshot lacks. Returns `false` if none can be reached, if
     /// that takes too long, or if the wait is `interrupted`.
     pub fn wait_until_caught_up(&self, server: &Server, interrupted: &CancellationToken) -> bool {
-        let mut wait = Refilling::default();
-        while self.with(Region::has_caught_up) != Some(true) {
+        let (mut wait, options) = (Refilling::default(), Self::catch_up_options(server));
+        loop {
             let now = server.clock.now();
-            wait.handle_traffic(now.monotonic, self.traffic(now), refilling_options(server, CATCH_UP_MAX));
-            if wait.is_over() || interrupted.is_cancelled() {
-                return false;
+            match wait.poll(now.monotonic, self.catch_up_traffic(now), options) {
+                None if !interrupted.is_cancelled() => thread::sleep(CATCH_UP_CHECK_INTERVAL),
+                outcome => return outcome == Some(true),
             }
-            thread::sleep(CATCH_UP_CHECK_INTERVAL);
         }
-        true
+    }
+
+    /// Returns how long a snapshot may take to catch up.
+    pub fn catch_up_options(server: &Server) -> RefillingOptions {
+        refilling_options(server, CATCH_UP_MAX)
+    }
+
+    /// Returns what the links do for a snapshot that has to catch up.
+    pub fn catch_up_traffic(&self, now: Now) -> Traffic {
+        self.with(|region| catch_up_traffic(region, now)).unwrap_or(Traffic::Nothing)
     }
 
     fn note_traffic(&self, server: &Server, now: Now, traffic: Traffic) {
-        self.refilling().handle_traffic(now.monotonic, traffic, refilling_options(server, REFILL_MAX));
+        self.refilling().poll(now.monotonic, traffic, refilling_options(server, REFILL_MAX));
     }
 
     fn traffic(&self, now: Now) -> Traffic {

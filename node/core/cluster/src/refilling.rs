@@ -3,6 +3,8 @@
 //! It serves clients from the start. But if it counted as ready, a rolling restart would go on to the next region,
 //! which may have the only copy. A region that is cut off has to become ready as well, so the wait ends when nothing
 //! arrives. It does not begin again.
+//!
+//! A loaded or merged snapshot waits in the same way until it has caught up.
 
 use std::time::Duration;
 
@@ -44,8 +46,8 @@ impl Refilling {
         self.is_over
     }
 
-    /// Handles the present state of the links.
-    pub fn handle_traffic(&mut self, now: Duration, traffic: Traffic, options: RefillingOptions) {
+    /// Handles the present state of the links. Once the wait is over, returns whether the node has all data.
+    pub fn poll(&mut self, now: Duration, traffic: Traffic, options: RefillingOptions) -> Option<bool> {
         let (began, received) = self.since.get_or_insert((now, now));
         // A link that was up comes back when its peer dials again.
         let redial = if traffic == Traffic::Sending || received > began { options.redial } else { Duration::ZERO };
@@ -54,6 +56,7 @@ impl Refilling {
         }
         let until = (*received + options.contact + redial).min(*began + options.most);
         self.is_over |= traffic == Traffic::Complete || now >= until;
+        self.is_over.then_some(traffic == Traffic::Complete)
     }
 }
 
@@ -79,10 +82,7 @@ mod tests {
     fn seconds(traffic: impl Fn(u64) -> Traffic) -> u64 {
         let [contact, redial, most] = [3, 5, 600].map(Duration::from_secs);
         let (mut refilling, options) = (Refilling::default(), RefillingOptions { contact, redial, most });
-        let is_over = |second: &u64| {
-            refilling.handle_traffic(Duration::from_secs(*second), traffic(*second), options);
-            refilling.is_over()
-        };
+        let is_over = |second: &u64| refilling.poll(Duration::from_secs(*second), traffic(*second), options).is_some();
         (0..1_000).find(is_over).unwrap()
     }
 }

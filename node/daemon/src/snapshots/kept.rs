@@ -1,4 +1,4 @@
-//! The files `snapshot.kept.N`, and the thread that merges them. [`KeptStep`] says when, and why.
+//! The files `snapshot.kept.N`, and the thread that merges them. [`KeptMerge`] says when, and why.
 
 use std::{
     fs::{
@@ -6,12 +6,18 @@ use std::{
     },
     path::{Path, PathBuf},
     thread,
+    time::Duration,
 };
 
 use anyhow::Context as _;
-use clock::Incarnation;
-use meridian_node::{limits::CATCH_UP_CHECK_INTERVAL, parts::snapshots::NOT_CAUGHT_UP, server::Server};
-use snapshot::{KeptStep, Loader, ReadError, Unfit};
+use clock::{Incarnation, Now};
+use meridian_node::{
+    limits::CATCH_UP_CHECK_INTERVAL,
+    parts::snapshots::NOT_CAUGHT_UP,
+    server::{Server, links::Links},
+};
+use node_store::turns::PendingTurns;
+use snapshot::{KeptFacts, KeptMerge, KeptRole, KeptStep, Loader, ReadError, Unfit};
 
 use super::{FILE, count_refused, open_verified, set_aside};
 use crate::limits::{SNAPSHOT_CHECK_INTERVAL, SNAPSHOTS_KEPT_MAX};
@@ -39,34 +45,53 @@ impl Kept {
     /// If a file cannot be renamed or removed.
     pub(crate) fn run(mut self, server: &Server) -> anyhow::Result<()> {
         tracing::info!(files = self.files.len(), "links carry nothing until a region appears and snapshots are merged");
-        while !self.files.is_empty() && !server.stopping.is_cancelled() {
-            let is_loaded = !server.serves_its_store();
-            match KeptStep::of(&server.store, server.links.has_contact(), is_loaded, server.clock.now()) {
+        let (mut core, merge) = (KeptMerge::new(Links::catch_up_options(server)), &server.snapshots.merge);
+        // While the store is held: since when, and the commands that had begun by then.
+        let mut hold: Option<(Duration, PendingTurns<'_>)> = None;
+        while !server.stopping.is_cancelled() {
+            let now = server.clock.now();
+            let is_quiet = hold.as_mut().is_some_and(|(_, turns)| turns.is_over());
+            let step = core.poll(facts(server, is_quiet, now), now.monotonic);
+            merge.set_withholds(core.withholds());
+            if !core.holds() {
+                hold = None;
+                merge.release();
+            } else if hold.is_none() {
+                tracing::info!("clients wait until the kept snapshots are merged and have caught up");
+                merge.hold(now.monotonic);
+                hold = Some((now.monotonic, server.pending_turns()));
+            }
+            match step {
+                KeptStep::Wait if core.holds() => thread::sleep(CATCH_UP_CHECK_INTERVAL),
                 KeptStep::Wait => thread::park_timeout(SNAPSHOT_CHECK_INTERVAL),
                 KeptStep::Merge => self.merge(server)?,
+                KeptStep::Remove { has_caught_up } => {
+                    self.remove(
+                        has_caught_up,
+                        hold.as_ref().map_or(Duration::ZERO, |(since, _)| now.monotonic - *since),
+                    )?;
+                }
                 KeptStep::GiveUp => {
                     let reason = "another node of the shard has linked with other regions";
                     self.files.drain(..).try_for_each(|file| refuse(&file, reason))?;
                 }
+                KeptStep::End => break,
             }
-            let (refused, mut status) = (count_refused(&self.dir), server.snapshots.status());
-            (status.kept, status.refused) = (self.files.len(), refused);
+            if step != KeptStep::Wait {
+                let (refused, mut status) = (count_refused(&self.dir), server.snapshots.status());
+                (status.kept, status.refused) = (self.files.len(), refused);
+            }
         }
+        merge.set_withholds(!self.files.is_empty());
         if self.files.is_empty() {
-            server.snapshots.merge.set_withholds(false);
-            server.snapshots.merge.release();
+            // Even a node that stops has to save its store now: nothing else has the keys.
+            merge.release();
         }
         Ok(())
     }
 
-    /// Merges the files, and removes them once the result can be served. They stay if the node stops or becomes a
-    /// replica before that.
+    /// Merges the files, and sets aside those that do not fit.
     fn merge(&mut self, server: &Server) -> anyhow::Result<()> {
-        let (merge, began) = (&server.snapshots.merge, server.clock.now().monotonic);
-        tracing::info!("clients wait until the kept snapshots are merged and have caught up");
-        merge.hold(began);
-        let mut turns = server.pending_turns();
-        wait_until(server, || turns.is_over());
         for file in std::mem::take(&mut self.files) {
             match merge_file(&file, server) {
                 Ok(Ok(())) => self.files.push(file),
@@ -74,29 +99,29 @@ impl Kept {
                 Err(error) => refuse(&file, &error.to_string())?,
             }
         }
-        if leads(server) {
-            merge.set_withholds(false);
-        }
-        let is_alone = !server.store.settings().has_peers();
-        let has_caught_up = is_alone || leads(server) && server.links.wait_until_caught_up(server, &server.stopping);
-        // The snapshot of the last stop may be in the store too. If that is given up, so is the store.
-        wait_until(server, || server.serves_its_store());
-        if !leads(server) {
-            merge.set_withholds(true);
-            if !server.stopping.is_cancelled() {
-                merge.release();
-            }
-            return Ok(());
-        }
+        Ok(())
+    }
+
+    fn remove(&mut self, has_caught_up: bool, took: Duration) -> anyhow::Result<()> {
         let removed =
             self.files.drain(..).try_for_each(fs::remove_file).and_then(|()| File::open(&self.dir)?.sync_all());
         removed.with_context(|| format!("cannot remove a merged snapshot in {}", self.dir.display()))?;
         if has_caught_up {
-            tracing::info!(took = ?server.clock.now().monotonic - began, "the kept snapshots have caught up");
+            tracing::info!(?took, "the kept snapshots have caught up");
         } else {
             tracing::warn!(reason = NOT_CAUGHT_UP, "the kept snapshots are served, although they may be outdated");
         }
         Ok(())
+    }
+}
+
+fn facts(server: &Server, is_quiet: bool, now: Now) -> KeptFacts {
+    KeptFacts {
+        role: KeptRole::of(&server.store, now),
+        has_contact: server.links.has_contact(),
+        is_loaded: !server.serves_its_store(),
+        is_quiet,
+        traffic: server.links.catch_up_traffic(now),
     }
 }
 
@@ -142,11 +167,4 @@ fn merge_file(file: &Path, server: &Server) -> Result<Result<(), Unfit>, ReadErr
 /// Returns whether this node runs, and is no replica.
 fn leads(server: &Server) -> bool {
     server.store.origin().incarnation() != Incarnation::UNBORN && !server.stopping.is_cancelled()
-}
-
-/// Waits for a condition, for as long as this node [`leads`].
-fn wait_until(server: &Server, mut is_met: impl FnMut() -> bool) {
-    while leads(server) && !is_met() {
-        thread::sleep(CATCH_UP_CHECK_INTERVAL);
-    }
 }

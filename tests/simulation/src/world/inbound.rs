@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clock::{Now, Origin, Time};
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
-use node_cluster::{Peer, Run, ShardIncarnation};
+use node_cluster::{Peer, Refilling, Run, ShardIncarnation};
 use node_store::Store;
 
 use super::EndId;
@@ -17,8 +17,8 @@ pub(super) struct Inbound {
     pub(super) links: Links<EndId>,
     /// The other regions.
     pub(super) peers: Vec<Peer>,
-    /// When the incarnation began, in the monotonic time of the primary.
-    pub(super) began: Duration,
+    /// The wait of a primary that has loaded a snapshot.
+    pub(super) catch_up: Refilling,
     /// The latest watermark that each origin has sent here itself.
     pub(super) vouched: BTreeMap<Origin, Time>,
 }
@@ -34,7 +34,7 @@ impl Inbound {
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        Self { run, incarnation, links, peers, began: now.monotonic, vouched: BTreeMap::new() }
+        Self { run, incarnation, links, peers, catch_up: Refilling::default(), vouched: BTreeMap::new() }
     }
 
     /// Replaces the other regions. Returns the former ones.

@@ -7,6 +7,7 @@
 
 use std::{ops::Range, time::Duration};
 
+use node_cluster::{RefillingOptions, Traffic};
 use rand::RngExt;
 
 use super::{Event, World};
@@ -19,7 +20,8 @@ const PERIOD_LINKED: Duration = Duration::from_millis(700);
 const DOWN_MS: Range<u64> = 1..140;
 /// How often a primary of a cluster looks whether it has caught up, and for how long.
 const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
-const CATCH_UP_MAX: Duration = Duration::from_secs(4);
+const CATCH_UP: RefillingOptions =
+    RefillingOptions { contact: Duration::from_secs(4), redial: Duration::ZERO, most: Duration::from_secs(6) };
 
 impl World {
     /// Returns how many starts have loaded a snapshot.
@@ -47,9 +49,15 @@ impl World {
             for index in 0..self.inbound[place].len() {
                 let process = &self.regions[place].processes[index];
                 let waits = process.progress.is_catching_up() && process.is_up && !process.is_stopped;
-                let Some(inbound) = self.inbound[place][index].as_ref().filter(|_| waits) else { continue };
-                let has_caught_up = inbound.links.has_caught_up();
-                if has_caught_up || process.clock.at(self.now).monotonic > inbound.began + CATCH_UP_MAX {
+                let Some(inbound) = self.inbound[place][index].as_mut().filter(|_| waits) else { continue };
+                let traffic = match (inbound.links.has_caught_up(), inbound.links.has_contact()) {
+                    (true, _) => Traffic::Complete,
+                    (false, true) => Traffic::Receiving,
+                    (false, false) => Traffic::Nothing,
+                };
+                if let Some(has_caught_up) =
+                    inbound.catch_up.poll(process.clock.at(self.now).monotonic, traffic, CATCH_UP)
+                {
                     self.regions[place].now = self.now;
                     self.regions[place].end_catch_up(index, has_caught_up);
                     self.follow_incarnations(place);

@@ -1,5 +1,6 @@
 //! Seeded simulations: of one region, and of worlds of linked regions.
 
+mod kept;
 mod region;
 #[path = "../../../../node/core/store/tests/store/support/seeds.rs"]
 mod seeds;

@@ -9,7 +9,7 @@ use node_cluster::{Id, NodeId};
 use node_store::{Feed, Intake, Polled, Scope, Seen, Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
-use snapshot::{Header, KeptStep, Loader, ReadError, Reader, Start, Unfit, Writer};
+use snapshot::{Header, KeptRole, Loader, ReadError, Reader, Start, Unfit, Writer};
 
 const NOW: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };
 const KEYS: u32 = 4_000;
@@ -142,8 +142,7 @@ fn kept_snapshot_merges_under_later_changes_and_reaches_a_region_that_lacks_it()
 
     let live = linked(own, other, 2, NOW.wall.after(Duration::from_secs(1)));
     (0..KEYS / 2).for_each(|_| change(&live, &mut model, &mut random));
-    let steps = [false, true].map(|has_contact| KeptStep::of(&live, has_contact, false, NOW));
-    ensure!(steps == [KeptStep::Wait, KeptStep::Merge], "{steps:?}");
+    ensure!(KeptRole::of(&live, NOW) == KeptRole::Primary);
     // A process that ends before it has removed the file may merge it again.
     for _ in 0..2 {
         Reader::open(&file[..], file.len() as u64)?.0.apply(Loader::merging(&live), &live, NOW)?;
@@ -158,8 +157,7 @@ fn kept_snapshot_merges_under_later_changes_and_reaches_a_region_that_lacks_it()
         }
     }
     abroad.follow(Origin::new(other, Incarnation::new(2)), NOW.wall);
-    let steps = [true, false].map(|is_loaded| KeptStep::of(&abroad, false, is_loaded, NOW));
-    ensure!(steps == [KeptStep::Wait, KeptStep::GiveUp], "a replica that has seen another region: {steps:?}");
+    ensure!(KeptRole::of(&abroad, NOW) == KeptRole::LinkedReplica);
     Ok(())
 }
 

@@ -39,7 +39,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::streams::{RegionRoute, traffic};
+pub(crate) use self::streams::{RegionRoute, catch_up_traffic, traffic};
 pub use self::{drops::Drops, followers::Followers, progress::Progress, streams::Links};
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, FEEDS_WAITING},

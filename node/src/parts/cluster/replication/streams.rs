@@ -17,7 +17,7 @@ use std::{
 
 use bus::BusStream;
 use clock::{Now, RegionId};
-use geo_link::{Connect, InState, LinksStatus, Streams};
+use geo_link::{Connect, InState, LinksStatus, Region, Streams};
 use node_cluster::{InboundStream, Refilling, RefillingOptions, Traffic, gateways::Suitability};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -56,10 +56,7 @@ impl Links {
 
     /// Returns whether a snapshot has caught up with other regions, once the `wait` for that is over.
     pub(super) fn poll_catch_up(&self, wait: &mut Refilling, now: Now) -> Option<bool> {
-        let region = self.streams.region();
-        wait.handle_traffic(now.monotonic, traffic(&region.status(now)), self.catch_up);
-        let has_caught_up = region.has_caught_up();
-        (has_caught_up || wait.is_over()).then_some(has_caught_up)
+        wait.poll(now.monotonic, catch_up_traffic(self.streams.region(), now), self.catch_up)
     }
 
     /// Makes the node start again without the snapshot, which has not caught up.
@@ -107,6 +104,11 @@ impl Links {
             drop(arrived);
         });
     }
+}
+
+/// Returns what the links of a region do for a snapshot that has to catch up.
+pub(crate) fn catch_up_traffic(region: &Region, now: Now) -> Traffic {
+    if region.has_caught_up() { Traffic::Complete } else { traffic(&region.status(now)) }
 }
 
 /// Returns what links in this state do.
