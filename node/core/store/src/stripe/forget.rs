@@ -115,7 +115,9 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
-        let (writes, hash, traces) = (self.writes_of(held), self.hash_of(handle), early.then(|| self.traces_of(held)));
+        let is_traced = early || held.kind() == Kind::Tombstone && !held.is_collection() && self.traces_deletes(slot);
+        let (writes, hash, traces) =
+            (self.writes_of(held), self.hash_of(handle), is_traced.then(|| self.traces_of(held)));
         let listed = self.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
         if is_flushed {

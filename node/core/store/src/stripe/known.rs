@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::Stripe;
 use crate::{
+    limits::ABSENCE_LISTED_MAX,
     progress::{Known, all_of},
     records::{bit, regions_in},
 };
@@ -45,6 +46,14 @@ impl Stripe {
         self.settings.former_peers() != 0
             && !self.resends.has_former_base()
             && regions_in(peers).all(|peer| self.known_of(slot, peer) == Time::ZERO)
+    }
+
+    /// Returns whether the deletes of a slot have to leave traces, although the frontier has passed them.
+    ///
+    /// Finality: the only peer is removed, this region starts empty and deletes a key, and the peer returns with it.
+    #[inline]
+    pub(super) fn traces_deletes(&self, slot: Slot) -> bool {
+        self.awaits_refill(slot) && self.hlc.last() < self.birth.after(ABSENCE_LISTED_MAX)
     }
 
     /// Returns whether a write had arrived before the base was withdrawn. Feeds send it again all the same.

@@ -1,6 +1,6 @@
 //! The [traces](crate::progress::Traces) of a stripe, and the floor that they leave for each key.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
@@ -12,6 +12,9 @@ use crate::{
     progress::{Told, Trace, Traces, Untraced},
     records::Sabotage,
 };
+
+/// How often a stripe checks whether its slots still [trace their deletes](Stripe::traces_deletes).
+const TRACED_DELETES_RECHECK: Duration = Duration::from_secs(1);
 
 /// The traces of the slots that have any.
 #[derive(Debug, Default)]
@@ -100,7 +103,8 @@ impl Stripe {
             return;
         }
         let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
-        let (passed, others): (Vec<_>, Vec<_>) = slots.partition(|(slot, time)| self.is_forgettable(*slot, *time));
+        let is_passed = |&(slot, time): &(Slot, Time)| self.is_forgettable(slot, time) && !self.traces_deletes(slot);
+        let (passed, others): (Vec<_>, Vec<_>) = slots.partition(is_passed);
         for (slot, latest) in passed {
             self.drop_traces(slot);
             for (origin, time) in self.graveyard.forgotten.of(slot).iter().filter(|(_, time)| *time > Time::ZERO) {
@@ -108,7 +112,9 @@ impl Stripe {
             }
             self.note_absent(slot);
         }
-        self.traces.due = others.into_iter().map(|(_, time)| time).min().unwrap_or(Time::MAX);
+        let later = self.settings.frontier().after(TRACED_DELETES_RECHECK);
+        let due = |(slot, time)| if self.traces_deletes(slot) { later } else { time };
+        self.traces.due = others.into_iter().map(due).min().unwrap_or(Time::MAX);
     }
 
     /// Gives up the traces of a slot, so that its floor counts for all keys. Returns the time of the latest.

@@ -314,3 +314,28 @@ fn regions_agree_on_a_set_whose_delete_only_one_of_them_still_holds() {
     let ms = settle_and_ask(&regions.each_ref(), 80);
     assert!(!everywhere(regions, "SMEMBERS {t}k", ms).contains(&"old".to_owned()));
 }
+
+#[test]
+fn delete_of_a_region_that_has_started_empty_ends_the_value_of_its_only_peer() {
+    for hears_first in [false, true] {
+        let [former, eu] = [1, 2].map(|id| node(id, 2, 100));
+        run(&former, "MSET {t}ours 1 {t}kept 2", 1);
+        run(&eu, "HSET {t}theirs user ada", 1);
+        run(&eu, "RPUSH {t}jobs old", 1);
+        settle(&[&former, &eu], 2);
+        let us = node(1, 2, 100);
+        us.begin_incarnation(origin(1, 1), at_ms(10).wall, at_ms(10).wall);
+        us.update_matrix(|matrix| matrix.set_member(region(2), false));
+        ["DEL {t}ours {t}theirs", "RPUSH {t}jobs new", "LPOP {t}jobs"].iter().for_each(|line| _ = run(&us, line, 20));
+        [30, 2_000, 4_000].into_iter().for_each(|ms| tend(&us, ms));
+        assert_eq!((us.census().tombstones, us.counters().forgotten_early), (0, 0));
+        us.update_matrix(|matrix| matrix.set_member(region(2), true));
+        let (from, to) = if hears_first { (&us, &eu) } else { (&eu, &us) };
+        Link::new(from, to, 5_000).flow(5_000);
+        let ms = settle_and_ask(&[&us, &eu], 5_010);
+        for store in [&us, &eu] {
+            let reads = ["EXISTS {t}ours {t}theirs", "GET {t}kept", "LRANGE {t}jobs 0 -1"];
+            assert_eq!(reads.map(|line| run(store, line, ms).concat()), [":0", "2", "old"], "{hears_first}");
+        }
+    }
+}
