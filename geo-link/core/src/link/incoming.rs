@@ -291,9 +291,8 @@ impl Incoming {
         if self.intake.is_behind() && may_retry && store.has_room_for_additions() {
             self.welcome(receiver, store, now);
         }
-        if let Some(slots) =
-            store.matrix().spoken_for(id.origin).filter(|_| self.has_caught_up && receiver.takes_lacks())
-        {
+        let takes_answers = self.has_caught_up && !self.intake.is_behind() && receiver.takes_lacks();
+        if let Some(slots) = store.matrix().spoken_for(id.origin).filter(|_| takes_answers) {
             let is_about = |slot| slots.contains(slot) && self.owned.as_ref().is_none_or(|owned| owned.contains(slot));
             let asker = self.asker.get_or_insert(Asker::new(now.wall));
             receiver.ask_for(&Lack(asker.poll(store, id.region(), is_about, now.wall)));

@@ -110,8 +110,7 @@ fn change_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static s
     let conditions = Conditions::parse(args.from(3))?;
     let expiry = form.resolve(integer(&args[2])?, command, now.unix_ms())?;
     let changed = call.keyspace.with(&args[1], |mut key| {
-        let Some(found) = key.probe() else { return Ok(false) };
-        if !conditions.allow(found.expiry, expiry) {
+        if !key.expiry_to_change().is_some_and(|held| conditions.allow(held, expiry)) {
             return Ok(false);
         }
         if expiry.is_in_the_past(now.unix_ms()) {

@@ -80,7 +80,7 @@ fn change_each(
     let mut replies = Vec::new();
     change(call, Hash, to.event(), |hash, _| {
         replies.extend(fields.iter().map(|field| {
-            hash.view().field(field).map_or(Some(ABSENT), |(_, held)| refuse(held)).unwrap_or_else(|| {
+            hash.expiry_to_change(field).map_or(Some(ABSENT), &refuse).unwrap_or_else(|| {
                 to.apply(hash, field);
                 1 + i64::from(to == Change::Remove)
             })
@@ -147,10 +147,13 @@ fn get_and_change(call: &mut Call<'_, '_, '_>, fields: Args<'_>, to: Change) -> 
         hash.note_read();
         let (mut repeats, mut changed) = (Repeats::of(reply), 0);
         for field in fields.iter() {
-            reply.bulk_or_null(hash.view().value(field));
+            let value = hash.view().value(field);
+            // A hidden field would take a new expiry, although the client is told that there is none.
+            let applies = value.is_some() || to == Change::Remove;
+            reply.bulk_or_null(value);
             repeats.note(reply, field);
             reply.drop_excess();
-            changed += usize::from(to.apply(hash, field));
+            changed += usize::from(applies && to.apply(hash, field));
         }
         changed
     });
@@ -218,10 +221,10 @@ impl Change {
 
     /// Returns whether that has changed a field that was there.
     fn apply(self, hash: &mut Edit<'_>, field: &[u8]) -> bool {
-        let expiry = match (self, hash.view().field(field)) {
+        let expiry = match (self, hash.expiry_to_change(field)) {
             (Self::Remove, _) => return hash.remove(field),
             (Self::Expire(expiry), Some(_)) => Some(expiry),
-            (Self::Persist, Some((_, Some(_)))) => None,
+            (Self::Persist, Some(Some(_))) => None,
             _ => return false,
         };
         hash.set_field_expiry(field, expiry);

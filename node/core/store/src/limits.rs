@@ -231,7 +231,7 @@ pub const CELL_SPAN: Duration = Duration::from_millis(10);
 /// runs empty in doubt at other regions.
 pub(crate) const LIMITED_TOMBSTONE_BYTES_MIN: usize = 1 << 20;
 
-/// An expiry that the creator of a collection gives it within this time belongs to the creation.
+/// An expiry that follows the creation of a collection within this time belongs to it. The same holds for a hidden write.
 pub(crate) const CREATION_SPAN: Duration = Duration::from_secs(1);
 
 /// The streams of a stripe whose last reading is remembered. Policy: the oldest is forgotten, and a trim of that stream

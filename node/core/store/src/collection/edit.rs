@@ -204,10 +204,24 @@ impl<'e> Edit<'e> {
         self.collection.members.set(Member { tally, ..Member::plain(name, Some(value), self.stamp) });
     }
 
+    /// Returns the expiry that [`set_field_expiry`](Self::set_field_expiry) would replace; `None` if it would find nothing.
+    pub fn expiry_to_change(&self, name: &[u8]) -> Option<Option<Expiry>> {
+        self.field_to_change(name).map(|(_, expiry)| expiry)
+    }
+
+    /// Returns a field that readers see, or that this node [has just written](Head::has_just_written).
+    fn field_to_change(&self, name: &[u8]) -> Option<(&[u8], Option<Expiry>)> {
+        let Collection { head, members } = &*self.collection;
+        let is_recent = |held: Member<'_>| head.has_just_written(held, self.stamp.origin, self.now);
+        let is_hidden =
+            || self.fetches && members.shape == self.shape && members.view().member(name).is_some_and(is_recent);
+        (self.is_served || is_hidden()).then(|| members.view_at(self.now).field(name))?
+    }
+
     /// Changes when a field expires, if it is there. That has no effect if another region has removed the field, or has
     /// set it anew.
     pub fn set_field_expiry(&mut self, name: &[u8], expiry: Option<Expiry>) {
-        let Some(value) = self.view().value(name) else { return };
+        let Some((value, _)) = self.field_to_change(name) else { return };
         if !self.is_shared() {
             // A plain write takes less memory.
             return self.put_field(name, &Amount::from_slice(value), expiry);
@@ -217,7 +231,7 @@ impl<'e> Edit<'e> {
         let mut tally = Tally::of(members.view().member(name));
         tally.end_expired(self.now, self.stamp);
         // What is missing in a young remainder has not ended, and may still come.
-        let is_fetching = head.dropped > Time::ZERO && head.gone < head.born;
+        let is_fetching = head.dropped > Time::ZERO && head.gone < head.born || head.is_lacking();
         tally.set_expiry(expiry, self.stamp, if is_fetching { Stamp::ZERO } else { head.gone });
         tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
     }
@@ -252,6 +266,10 @@ impl<'e> Edit<'e> {
         let plain = Member { tally: &kept, ..Member::plain(name, Some(sum), self.stamp) };
         let member = written.as_ref().map_or(plain, |it| it.member(name));
         members.set(member);
+        if head.is_lacking() {
+            // Finality: a missing write may have ended the older shares of a hidden sum.
+            return Tally::of(Some(member)).sum_after(self.shape, head.missing()).unwrap_or_else(|| sum.into());
+        }
         Amount::from_slice(member.value.unwrap_or(sum))
     }
 

@@ -67,7 +67,7 @@ mod view;
 
 use std::{borrow::Cow, time::Duration};
 
-use clock::{Stamp, Time};
+use clock::{Origin, Stamp, Time};
 
 use self::{
     coding::Reader,
@@ -95,7 +95,10 @@ pub use self::{
     trim::{TRIM, TRIMMABLE},
     view::{Pair, View},
 };
-use super::records::{Expiry, Record, State};
+use super::{
+    limits::CREATION_SPAN,
+    records::{Expiry, Record, State},
+};
 
 /// A collection that is being changed, or a large one.
 #[derive(Debug)]
@@ -388,6 +391,12 @@ impl<'a> Stored<'a> {
     pub(crate) fn has_any_until(&self, time: Time) -> bool {
         let in_leaf = || self.leaf().members().any(|member| member.oldest().time <= time);
         self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
+    }
+
+    /// Returns whether the origin `own` [has just written](Head::has_just_written) any member.
+    pub(crate) fn has_just_written(&self, own: Origin, now: Time) -> bool {
+        let (head, since) = (self.head(), now.before(CREATION_SPAN));
+        head.is_lacking() && self.view().has_change(since, |member| head.has_just_written(member, own, now))
     }
 
     /// See [`Collection::is_needed_elsewhere`]. An eviction keeps all changes of a small collection.

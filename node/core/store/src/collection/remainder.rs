@@ -16,7 +16,7 @@
 
 use std::iter::successors;
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Origin, RegionId, Stamp, Time};
 
 use super::{
     Collection,
@@ -27,7 +27,7 @@ use super::{
     piece::{Content, Extent},
     tally::Tally,
 };
-use crate::limits::SHARE_OVERLAPS_MAX;
+use crate::limits::{CREATION_SPAN, SHARE_OVERLAPS_MAX};
 
 /// The writes that no other region may have: those of this region after a time.
 #[derive(Clone, Copy, Debug)]
@@ -104,13 +104,9 @@ impl Collection {
     ///
     /// A write stays: every region that misses it would have to drop all older members.
     pub(super) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
-        let (Some(time), mut is_found) = (self.parting(time).filter(|time| *time > after), false) else { return false };
+        let Some(time) = self.parting(time).filter(|time| *time > after) else { return false };
         let is_dropped = |write: Stamp| write.origin.region() == region && after < write.time && write.time <= time;
-        self.members.view().changes(&Place::default(), (after, 0), |mut members| {
-            is_found |= members.any(|member| member.has_write(is_dropped));
-            !is_found
-        });
-        is_found
+        self.members.view().has_change(after, |member| member.has_write(is_dropped))
     }
 
     /// Serves the members that a loss has left as a remainder. Returns whether there are any.
@@ -130,12 +126,13 @@ impl Collection {
             && piece.head.named <= before.named
             && !before.is_partial()
             && !before.awaits_creation();
+        let is_tail = !before.has_begun(|named| witness.has_seen(named)) && self.members.has_any_until(dropped);
         if witness.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
-        } else if !is_known && !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
+        } else if !is_known && (is_tail || !self.members.has_any_until(dropped)) && !witness.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
-            if self.head.is_partial() || !piece.begins_copy() {
+            if self.head.is_partial() || is_tail || !piece.begins_copy() {
                 self.head.lost = self.head.lost.max(dropped);
             } else {
                 // A write stays: nothing was dropped here, so the first whole copy will do.
@@ -218,9 +215,11 @@ impl Collection {
         merged.is_missed |= !has_got_copy
             && is_first
             && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more() || has_folded());
-        // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
+        // Other regions may have taken over this remainder. They get the same copy only if it answers the creation.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
-        merged.is_missed |= was_completed && !piece.is_resent(witness);
+        merged.is_missed |= was_completed && !(piece.is_resent(witness) && sent.named >= before.named);
+        // Agreement: a region answers, evicts before its copy is sent, and this node hands over before it has asked.
+        merged.is_missed |= is_remainder && piece.extent == Extent::Unsure && head.resent < head.named;
         merged.wants_copy |= is_remainder
             && match piece.extent {
                 // The source had more, or has not got the copy of a region that had.
@@ -294,6 +293,16 @@ impl Head {
     /// Returns whether something is missing here, whether readers are served or not.
     pub(crate) fn is_partial(&self) -> bool {
         self.dropped > Time::ZERO || self.is_lacking()
+    }
+
+    /// Returns whether the origin `own` has written a member a moment ago, which readers do not get.
+    ///
+    /// A loss is local: a client sends an expiry after its write. If that found nothing, the other regions would keep
+    /// the write for ever.
+    pub(super) fn has_just_written(&self, member: Member<'_>, own: Origin, now: Time) -> bool {
+        let has_expired = self.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        let is_recent = |write: Stamp| write.origin == own && now < write.time.after(CREATION_SPAN);
+        self.is_lacking() && !has_expired && member.value.is_some() && member.has_write(is_recent)
     }
 
     /// Returns whether there is an expiry that the copy with the head `sent` lacks.

@@ -20,6 +20,11 @@ impl Content<'_> {
         let view = held.filter(|held| held.shape() == self.shape).map(|held| held.view());
         // A member that the piece ends is created anew, and must not be served without the others.
         let held = |sent: &Member<'_>| view?.member(&sent.name).filter(|held| held.stamp > self.head.cleared);
+        // A write stays: a fold ends the patches that are here, and `seen` claims its base already.
+        let is_fold = |sent: &Member<'_>| {
+            let is_base = self.shape.is_string() && sent.name.is_empty() && self.head.cleared > cleared;
+            is_base && head.as_ref().is_some_and(|head| !head.is_partial() && head.latest.covers(sent.oldest()))
+        };
         let adds = |sent: &Member<'_>| {
             let length = sent.value.map_or(0, <[u8]>::len);
             let is_here = held(sent).is_some_and(|held| {
@@ -28,7 +33,7 @@ impl Content<'_> {
                     || held.value.is_some_and(|it| Some(it) == sent.value || it.len() >= length + SHRINKING_BYTES_MIN)
             });
             let is_trim = self.shape == Shape::Stream && sent.name.first() == Some(&TRIM);
-            sent.value.is_some() && sent.stamp > cleared && !is_here && !is_trim
+            sent.value.is_some() && sent.stamp > cleared && !is_here && !is_trim && !is_fold(sent)
         };
         self.leaf.members().find(adds)?;
         // What is held stands in for its new value. Otherwise a whole copy would say that the member was removed.
@@ -36,9 +41,11 @@ impl Content<'_> {
         kept.for_each(|member| leaf::append(leaf, &member));
         // A copy also shows which removals its source has forgotten. It cannot complete what lacks a part here,
         // or will after this piece.
-        let is_complete = head.is_some_and(|head| !head.is_partial()) && !self.head.is_partial();
-        let extent = if is_complete && self.is_whole() { self.extent.clone() } else { Extent::Partial };
-        let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, ..self.head.clone() };
+        let is_complete = head.as_ref().is_some_and(|head| !head.is_partial()) && !self.head.is_partial();
+        // A write stays: a node that has started empty would pass for having removed what lies under the floor.
+        let is_behind = || self.ends_only_seen && self.leaf.members().any(|it| it.stamp <= self.head.gone && adds(&it));
+        let extent = if is_complete && self.is_whole() && !is_behind() { self.extent.clone() } else { Extent::Partial };
+        let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, resent: Stamp::ZERO, ..self.head.clone() };
         Some(Content { extent, head, leaf: Leaf(leaf), ..*self })
     }
 }

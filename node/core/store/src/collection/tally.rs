@@ -23,7 +23,7 @@ use super::{
     cells::Cell,
     coding::{Reader, put_counted, put_stamp},
     ending::{self, Ending},
-    head::just_under,
+    head::{just_under, last_at},
     leaf::Member,
     order::Shape,
     share::Share,
@@ -151,6 +151,13 @@ impl<'a> Tally<'a> {
             terms.add_to(shape, &mut total);
         }
         total.amount()
+    }
+
+    /// Returns the sum of what began after a time.
+    #[cold]
+    pub(super) fn sum_after(mut self, shape: Shape, time: Time) -> Option<Amount> {
+        self.clear(last_at(time));
+        self.sum(shape)
     }
 
     pub(super) fn has_increments(&self) -> bool {

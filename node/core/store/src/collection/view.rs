@@ -223,6 +223,16 @@ impl<'a> View<'a> {
         Some(self.large.and_then(|large| large.lifted).map_or(member, |stamp| member.lifted(stamp)))
     }
 
+    /// Returns whether a member meets a condition. Those that were last changed before a time may be passed over.
+    pub(super) fn has_change(&self, since: Time, condition: impl Fn(Member<'_>) -> bool) -> bool {
+        let mut is_found = false;
+        self.changes(&Place::default(), (since, 0), |mut members| {
+            is_found |= members.any(&condition);
+            !is_found
+        });
+        is_found
+    }
+
     /// Visits the members of the leaves from that of a place on, with the removed ones. It may pass over those that
     /// were changed before a time, or before the log had so many items. After each leaf, `visit` returns whether it
     /// wants another. Returns where the next one begins, or `None` at the end.

@@ -192,6 +192,13 @@ impl<'k> Key<'k> {
         })
     }
 
+    /// Returns the expiry that [`set_expiry`](Self::set_expiry) would replace; `None` if it would find nothing.
+    #[inline]
+    pub fn expiry_to_change(&mut self) -> Option<Option<Expiry>> {
+        let served = self.probe().map(|present| present.expiry);
+        served.or_else(|| Some(self.stripe.just_written(self.at, self.stored, self.now)?.head().expiry))
+    }
+
     /// Changes when the value expires. Returns whether there is a value.
     ///
     /// # Errors

@@ -218,6 +218,11 @@ impl Traces {
 }
 
 impl Told {
+    /// Returns whether the source has forgotten nothing of a key before all regions had seen it.
+    pub(crate) fn is_settled(&self, key: &[u8]) -> bool {
+        self.untraced.early == Time::ZERO && !self.traces.has_key(Trace::of_key(key), u64::MAX)
+    }
+
     /// Reads what [`Traces::write`] has returned; `None` if it is malformed.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;

@@ -320,6 +320,11 @@ impl Stripe {
         if collection.head.awaits_creation() && kind == Kind::Value && !self.collections.copying.contains_key(&at) {
             // A write stays: the creation only counts as seen, and a snapshot brings the collection before `seen`.
             collection.head.born = collection.head.named;
+            let was_hidden = open.found.is_some_and(|held| Entry::at(&self.heap, held).kind() == Kind::Evicted);
+            if was_hidden && self.may_stamp(at.slot) {
+                // Agreement: a replica still hides it, or has forgotten it meanwhile.
+                self.note_regained(at, Time::ZERO);
+            }
         }
         let stamp = collection.head.greatest();
         let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time || kind == Kind::Tombstone);

@@ -110,7 +110,12 @@ impl Stripe {
 
     /// Returns a time up to which no further write to a slot will arrive.
     pub(super) fn drained_until(&self, at: Address) -> Time {
-        if self.settings.has_absent_peers() { Time::ZERO } else { self.arrived(at.slot) }
+        if self.settings.has_absent_peers() {
+            return Time::ZERO;
+        }
+        // A write stays: a primary fails, its successor sends a watermark, and a third region brings its last writes.
+        let watermarks = self.seen.origins().filter(|it| *it != self.hlc.origin()).map(|it| self.seen.at(at.slot, it));
+        watermarks.filter(|time| *time > self.settings.exchanged()).fold(self.arrived(at.slot), Time::min)
     }
 
     /// Returns whether the present change has written a string or a tombstone, and so has ended all earlier writes.

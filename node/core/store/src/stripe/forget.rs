@@ -179,6 +179,10 @@ impl Stripe {
 
     /// Returns a time up to which every region has seen a slot.
     pub(super) fn settled(&self, slot: Slot) -> Time {
+        if self.is_welcoming() {
+            // Agreement: a newcomer brings writes under the frontier, which a third region may not have yet.
+            return Time::ZERO;
+        }
         let of_giver = if self.is_covered(slot) { Time::MAX } else { self.table(slot).giver_frontier };
         self.settings.frontier().min(of_giver).min(self.arrived(slot))
     }
@@ -267,13 +271,16 @@ impl Stripe {
         for _ in 0..items_max {
             let Some((grave, bytes)) = self.graveyard.next_spared() else { return false };
             let buried = self.buried(grave);
-            let waits = |handle| !self.is_forgettable(grave.slot, Entry::at(&self.heap, handle).newest().time);
-            if buried.is_some_and(waits) && bytes <= self.spared_bytes_max() {
+            let waits =
+                buried.is_some_and(|it| !self.is_forgettable(grave.slot, Entry::at(&self.heap, it).newest().time));
+            if waits && bytes <= self.spared_bytes_max() {
                 return false;
             }
             self.graveyard.drop_next_spared();
-            if let Some(handle) = buried.filter(|handle| !self.is_awaited(grave.slot, *handle)) {
-                self.forget(grave.slot, handle);
+            match buried {
+                Some(handle) if !waits && self.stop_waiting(grave.slot, handle) => {}
+                Some(handle) if !self.is_awaited(grave.slot, handle) => self.forget(grave.slot, handle),
+                _ => {}
             }
             self.publish();
         }

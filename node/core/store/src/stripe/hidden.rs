@@ -5,9 +5,9 @@ use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
-    collection::Unsent,
+    collection::{Stored, Unsent},
     memory::{Entry, Handle, Item},
-    records::Kind,
+    records::{Address, Kind},
 };
 
 impl Stripe {
@@ -38,7 +38,22 @@ impl Stripe {
         })
     }
 
-    /// Makes a remainder of a collection that is about to be forgotten, if it [hides](Self::hides_own_writes) writes of
+    /// Returns a hidden collection that this node [has just written](Stored::has_just_written).
+    pub(crate) fn just_written(&self, at: Address, key: &[u8], now: Time) -> Option<Stored<'_>> {
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle))?;
+        let stored = self.stored(held).filter(|_| !self.is_flushed(at.slot, held))?;
+        (self.fetches(key, now) && stored.has_just_written(self.hlc.origin(), now)).then_some(stored)
+    }
+
+    /// Returns the entry of such a collection, and asks other regions for it: a client learns that it exists.
+    #[cold]
+    pub(super) fn fetch_just_written(&mut self, at: Address, key: &[u8], now: Time) -> Option<Handle> {
+        let top = self.just_written(at, key, now)?.head().top;
+        self.ask_for(at.slot, key, top, now);
+        self.find(at, key)
+    }
+
+    /// Makes a remainder of a collection that no region has completed, if it [hides](Self::hides_own_writes) writes of
     /// this region. Returns whether it does.
     ///
     /// A write stays: the missing ones may be lost for good, and then every region hides the later ones.
@@ -70,10 +85,6 @@ impl Stripe {
             let key = held.key().to_vec();
             let at = self.address(slot, &key);
             self.expire_collection(at, &key, end.unwrap_or(Stamp::ZERO));
-            if end.is_none() && self.may_stamp(slot) {
-                // A replica may have forgotten it while it was hidden.
-                self.note_regained(at, Time::ZERO);
-            }
         }
         is_due
     }

@@ -127,6 +127,10 @@ impl<'a> Knowledge<'a> {
             |origin| Self::are_siblings(origin, self.stripe.hlc.origin()) && origin != self.stripe.hlc.origin();
         let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > here.at(origin));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
+            if is_predecessor(origin) {
+                // Finality: a primary sends a delete and fails, and the source forgets it before the successor connects.
+                return is_early && !self.is_copy() && time > seen.base() && here.at(origin) < time.min(until);
+            }
             let reached = self.stripe.known_of(self.slot, origin.region());
             let counts = if self.stripe.members() & bit(origin.region()) == 0 {
                 // The source has passed on the last writes of a removed region before its own watermark.

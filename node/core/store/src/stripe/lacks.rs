@@ -54,7 +54,7 @@ struct Lack {
     expiry: Option<Expiry>,
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
-    /// The bit of the region of `part`, until it is asked.
+    /// The bit of the region of `part`, or of one whose answer has found no room, until it is asked.
     unasked: u64,
     /// The regions that have sent a copy since the key was last noted, and have no more of it than this node.
     exhausted: u64,
@@ -105,7 +105,7 @@ impl Lack {
         }
         let is_new_round = self.attempts == 0 || self.preferred & bit == 0;
         self.preferred = if is_new_round { !bit } else { self.preferred & !bit };
-        (self.attempts, self.since, self.unasked) = (self.attempts + 1, now, self.unasked & !bit);
+        (self.attempts, self.since, self.unasked) = (self.attempts.saturating_add(1), now, self.unasked & !bit);
         true
     }
 }
@@ -180,6 +180,13 @@ impl Stripe {
         }
     }
 
+    /// Notes that the answer of a region has found no room. That region is asked next, however often others were.
+    pub(crate) fn ask_again(&mut self, slot: Slot, key: &[u8], region: RegionId) {
+        if let Some(lack) = (!self.lacks.is_empty()).then(|| self.lacks.keys.get_mut(&(slot, key.into()))).flatten() {
+            (lack.preferred, lack.unasked) = (bit(region), bit(region));
+        }
+    }
+
     /// Notes that a region has no more of a remainder than this node. If it gets more, it sends that to all.
     pub(super) fn note_exhausted(&mut self, slot: Slot, key: &[u8], region: RegionId) {
         let Some(lack) = self.lacks.keys.get_mut(&(slot, key.into())) else { return };
@@ -249,6 +256,10 @@ impl Stripe {
         self.find(at, name).into_iter().for_each(|handle| _ = self.stop_hiding(*slot, handle));
         let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
         let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
+        if u32::from(attempts) > self.settings.peers().count_ones() {
+            // Beside a dead region, the frontier would never end the wait.
+            self.find(at, name).into_iter().for_each(|handle| _ = self.stop_waiting(*slot, handle));
+        }
         let held = self.find(at, name).map(|handle| Entry::at(&self.heap, handle));
         // The region that has written the key is asked in any case, however long it is cut off.
         let awaited = unasked & self.settings.peers();

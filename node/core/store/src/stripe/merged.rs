@@ -190,11 +190,16 @@ impl Stripe {
         let has_doubted = merged.doubted > Time::ZERO;
         // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
         if sender.source != Source::Original {
-            let is_hidden = (has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
-            self.counters.refused_news += u64::from(merged.has_refused && !has_passed(content.head.expiry, now));
-            self.counters.dropped_in_doubt += u64::from(is_hidden && before.was_value);
-            if before.was_value && is_lacking && merged.has_new_lack && !content.head.lacks.0.is_empty() {
-                self.note_conflict(key, (Clash::Eviction, before.greatest, content.head.lacks.greatest()), now);
+            // A source that has forgotten nothing early has lost writes only by evicting them.
+            let (is_lost, sent) = (merged.has_lost && is_lacking, &content.head);
+            let is_doubt = (has_doubted || is_lost && !content.ends_only_seen) && !has_passed(before.expiry, now);
+            let is_evicted =
+                is_lacking && merged.has_new_lack && !sent.lacks.0.is_empty() || is_lost && content.ends_only_seen;
+            self.counters.refused_news += u64::from(merged.has_refused && !has_passed(sent.expiry, now));
+            self.counters.dropped_in_doubt += u64::from(is_doubt && before.was_value);
+            if before.was_value && is_evicted {
+                let evicted = sent.lacks.iter().max().unwrap_or(sent.top);
+                self.note_conflict(key, (Clash::Eviction, before.greatest, evicted), now);
             }
         }
         if merged.has_lost || before.was_value && (has_doubted || is_lacking && !merged.has_new_lack) {

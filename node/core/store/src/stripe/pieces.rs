@@ -127,7 +127,7 @@ impl Stripe {
 
     /// Opens the collection that a piece is merged into.
     fn open_for_piece(&mut self, arrival: &Arrival<'_>, found: Option<Handle>) -> Open {
-        let (&Arrival { at, key, content, now, .. }, written) = (arrival, arrival.written());
+        let (&Arrival { at, key, content, sender, now }, written) = (arrival, arrival.written());
         let mut open = self.open(at.slot, key, found);
         if content.shape.is_string() {
             self.begin_string(&mut open, content.shape);
@@ -136,12 +136,16 @@ impl Stripe {
         if found.is_none() {
             // A remainder is older than the write that has named it. Mere changes do not show that it was one.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
-            let is_new = has_all && !self.has_had(at.slot, content.head.named);
+            let is_new = has_all && !self.has_had(at.slot, content.head.named) && !self.has_fallen_behind(arrival);
             let (region, floor) = (written.origin.region(), self.floor(at.slot));
             let has_had_any = self.known_of(at.slot, region) > Time::ZERO && !is_new;
             if self.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
-                // Nothing that was forgotten here can have been of this collection.
-                head.lost = Time::ZERO;
+                // Nothing that was forgotten here has ended a part of this collection.
+                // Agreement: but a newcomer may bring a key that this node has evicted, and that other regions hold.
+                let is_newcomer = sender.region.is_some_and(|region| self.is_newcomer(at.slot, region));
+                if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() {
+                    head.lost = Time::ZERO;
+                }
                 // A member may still repeat the changes of an earlier one. A small creation leaves out what ended them.
                 if !content.is_small_creation()
                     || self.is_newcomer(at.slot, region)
@@ -159,12 +163,21 @@ impl Stripe {
         open
     }
 
+    /// Returns whether a copy comes from a member region that lacks what all regions had seen: it has started again with
+    /// less data. What it takes for a new collection may be a part of one that was forgotten here.
+    fn has_fallen_behind(&self, &Arrival { at, key, content, sender, .. }: &Arrival<'_>) -> bool {
+        content.is_whole()
+            && content.arrived < self.floor(at.slot).time.min(self.settings.frontier())
+            && sender.region.is_some_and(|region| !self.is_newcomer(at.slot, region))
+            && sender.seen.is_none_or(|seen| self.doubt_at(seen, at.slot, key) > Time::ZERO)
+    }
+
     /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has
     /// forgotten removals that have not come here, and has not said of which members.
     fn note_raised_floor(&mut self, arrival: &Arrival<'_>, gone: Stamp, is_behind: bool) {
         let &Arrival { at, key, content, sender, .. } = arrival;
-        if is_behind && sender.is_scanning {
-            // A scan would have brought their traces.
+        if is_behind && (sender.is_scanning || content.ends_only_seen && sender.source == Source::Region) {
+            // A scan would have brought their traces. And a trace of what all regions have seen would only spread doubt.
             self.floor_mut(at.slot).note_untraced(gone);
         } else if is_behind && sender.source != Source::Original {
             self.add_traces(at.slot, &[Trace::of_key(key)], gone);
@@ -342,7 +355,7 @@ impl Stripe {
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
         let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
-        let is_lost = lost > before.cleared.time.max(before.dropped);
+        let (is_lost, has_older) = (lost > before.cleared.time.max(before.dropped), stored.has_any_until(lost));
         if doubt > Time::ZERO && stored.has_any_until(doubt) {
             self.drop_older(at, key, doubt.max(lost), end);
             if is_value && is_lost && end.source == Source::Region {
@@ -355,7 +368,7 @@ impl Stripe {
         self.change_collection(at, key, |collection: &mut Collection| {
             match stamp {
                 // A region that has the lost writes finds them missing in this copy, and sends its own.
-                Some(stamp) if doubt == Time::ZERO => collection.resend(stamp),
+                Some(stamp) if doubt == Time::ZERO && (has_older || !fetches) => collection.resend(stamp),
                 Some(stamp) => collection.begin_anew(lost, stamp, fetches),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),

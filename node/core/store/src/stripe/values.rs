@@ -185,7 +185,8 @@ impl Stripe {
     /// # Errors
     /// [`HeapFull`]; nothing changed.
     pub fn set_expiry(&mut self, at: Address, key: &[u8], expiry: Option<Expiry>, now: Time) -> Result<bool, HeapFull> {
-        let Some(handle) = self.find_value(at, key, now) else { return Ok(false) };
+        let found = self.find_value(at, key, now).or_else(|| self.fetch_just_written(at, key, now));
+        let Some(handle) = found else { return Ok(false) };
         if let Some(shape) = shape_of(Entry::at(&self.heap, handle)) {
             let changed = self.edit(at, key, (shape, false), now, |edit| edit.set_expiry(expiry));
             if self.protects(expiry) {

@@ -47,10 +47,14 @@ pub(crate) type Kept = HashSet<Box<[u8]>>;
 #[derive(Debug, Default)]
 pub(crate) struct Whole {
     pub(crate) kept: Kept,
+    /// The collections among those of which the source has only a part. It may have lost more than their pieces say.
+    pub(crate) partial: Kept,
     /// The fills that the source has sent. It holds them in spite of all that it has forgotten.
     pub(crate) fills: HashMap<Box<[u8]>, Stamp>,
     /// `None` if the source is too old to say.
     pub(crate) forgotten: Option<Forgotten>,
+    /// Whether additions have found no room. The slot will then come again.
+    pub(crate) is_incomplete: bool,
 }
 
 /// The end of a slot that was sent whole.
@@ -155,7 +159,7 @@ impl Stripe {
         let (doubts, own) = (judge.others, self.hlc.origin().region());
         let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
-        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, end, forgotten.lost.min(doubts.fills));
+        has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
@@ -168,7 +172,9 @@ impl Stripe {
         // Finality: this region deletes a key, all regions forget that, and this region starts again empty. Unless it
         // takes over the floor with its refill, it accepts the old value from a region that returns later.
         let is_refilled = is_empty && source == Source::Region && forgotten.latest.at(all_of(own)) > Time::ZERO;
-        if doubts.records > Time::ZERO || is_refilled {
+        // A write stays: with the floor, what has found no room would pass for removed. No region has missed its deletes.
+        let may_wait = whole.is_incomplete && forgotten.regions != u64::MAX;
+        if (doubts.records > Time::ZERO || is_refilled) && !may_wait {
             let before = self.forgotten(slot);
             self.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
@@ -294,12 +300,22 @@ impl Stripe {
 
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
     /// have not come here. Returns whether any has changed.
-    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>, lost: Time) -> bool {
+    fn doubt_collections(
+        &mut self,
+        slot: Slot,
+        whole: &Whole,
+        judge: &Judge<'_>,
+        end: WholeEnd<'_>,
+        lost: Time,
+    ) -> bool {
         self.note_lost(slot, lost, true);
         self.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
-        let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
+        let is_unsent = |key: &[u8]| !whole.kept.contains(key) || whole.partial.contains(key);
+        let unsent = self.handles_where(slot, |entry| entry.is_collection() && is_unsent(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
-            let doubt = self.doubt_of(entry, judge).min(end.floor.time);
+            // A write stays: the floor of a key that the source holds has come with its piece. That of the slot is about others.
+            let floor = if whole.partial.contains(entry.key()) { Time::ZERO } else { end.floor.time };
+            let doubt = self.doubt_of(entry, judge).min(floor);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
             let lost = judge
                 .without_trace(entry.key())
@@ -311,7 +327,7 @@ impl Stripe {
             let lost = if self.string_in(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };
             // Even if the source has ended nothing here, what it has lost may belong to this collection.
-            let may_lack = lost > Time::ZERO && end.source == Source::Region && entry.kind() == Kind::Value;
+            let may_lack = lost > Time::ZERO && end.source == Source::Region;
             (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost, part))
         });
         let doubtful: Vec<_> = doubtful.collect();

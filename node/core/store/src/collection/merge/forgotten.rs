@@ -6,7 +6,7 @@ use super::{Merged, Verdict, Witness};
 use crate::{
     collection::{
         Collection, ending,
-        head::{Head, last_at},
+        head::{Head, just_under, last_at},
         leaf::{Member, Unpacking},
         order::{Place, Shape},
         piece::{Content, Extent},
@@ -32,6 +32,30 @@ impl Collection {
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, merged),
             Extent::Unsure => merged.doubted = self.doubted_until(piece, before, witness),
             _ => {}
+        }
+    }
+
+    /// Takes over the floor of a whole copy that has ended. It `adopts` one that brings back all that is missing here.
+    ///
+    /// A write stays: a collection that was dropped has the floor of its slot, which stays out of whole ones. Otherwise
+    /// a node that lacks a member without knowing it would remove that member everywhere.
+    pub(super) fn take_floor(
+        &mut self,
+        piece: &Content<'_>,
+        adopts: bool,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (head, sent) = (&mut self.head, &piece.head);
+        let is_known = || head.gone.time <= head.lost || witness.source_is_as_current(Time::ZERO, head.gone);
+        if adopts && sent.dropped == Time::ZERO && sent.gone < head.gone && is_known() {
+            head.gone = sent.gone;
+        }
+        let has_all_removals = || piece.ends_only_seen && !witness.is_copy() && !witness.is_behind(sent.gone.time);
+        if sent.gone > head.gone && !(sent.dropped > Time::ZERO && !head.is_partial() && has_all_removals()) {
+            // Earlier pieces may have dropped members, which the copies of this node still hold.
+            merged.is_regained |= !piece.begins_copy();
+            head.gone = sent.gone;
         }
     }
 
@@ -76,7 +100,11 @@ impl Collection {
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
-        let (gone, order) = (piece.head.gone, self.members.shape.order());
+        // Finality: a delete is forgotten, a region that has started empty creates the key without that floor, and a
+        // replica still holds the former collection.
+        let is_anew = witness.is_copy() && self.head.born < piece.head.named;
+        let gone = piece.head.gone.max(if is_anew { just_under(piece.head.named) } else { Stamp::ZERO });
+        let order = self.members.shape.order();
         if !self.may_have_removed(gone) {
             return;
         }
@@ -121,7 +149,13 @@ impl Collection {
                     }
                 }
                 if let Some(removed) = removed {
-                    tally.remove_until(removed);
+                    // A write stays: what the original has only dropped must be able to come back.
+                    let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
+                    if is_dropped {
+                        tally.clear(removed)
+                    } else {
+                        tally.remove_until(removed)
+                    }
                     // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
                     let is_doubt = Some(removed) > known;
                     let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();

@@ -159,12 +159,6 @@ impl Collection {
     pub(super) fn end_copy(&mut self, piece: &Content<'_>, to: Option<&Place>, adopts: bool, merged: &mut Merged) {
         let head = &mut self.head;
         merged.is_copying = to.is_some();
-        if to.is_none() {
-            // Earlier pieces may have dropped members, which the copies of this node still hold.
-            let has_earlier = matches!(&piece.extent, Extent::Whole { from, .. } if *from != Place::default());
-            merged.is_regained |= has_earlier && piece.head.gone > head.gone;
-            head.gone = head.gone.max(piece.head.gone);
-        }
         if adopts && to.is_some() {
             head.copied = head.copied.take().max(to.cloned());
         } else if adopts {

@@ -214,7 +214,11 @@ impl Collection {
         let is_in_part = dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty();
         // A write that was dropped here may have ended a part of the sum, unless the source has seen it.
         let is_whole = is_in_part && can_vouch && witness.is_settled(gone.max(last_at(dropped)));
-        if is_in_part && !is_whole {
+        if is_in_part && !can_vouch && !witness.is_copy() && sent.last_across(dropped).is_none() {
+            // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
+            sent.writes().filter(|it| it.time <= dropped && !witness.has_seen(*it)).for_each(|it| head.lack(it));
+            sent.clear(last_at(dropped));
+        } else if is_in_part && !is_whole {
             head.hide_remainder();
         }
         let (doubtful, is_lacking) =

@@ -87,6 +87,9 @@ impl Collection {
                 self.restore(piece);
             }
         } else if let Extent::Whole { to, .. } = &piece.extent {
+            if to.is_none() {
+                self.take_floor(piece, adopts, witness, merged);
+            }
             self.end_copy(piece, to.as_ref(), adopts, merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {
             // This node will send the collection to those that hold the rest.
@@ -102,8 +105,9 @@ impl Collection {
             self.members.shape.is_patched() && self.head.base == Stamp::ZERO && self.head.born == before.born;
         merged.is_regained |= (merged.stamps.is_empty() || has_patches) && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
-        merged.is_missed |=
-            self.is_missed_by(piece, witness) || self.outlasts_remainder(piece, before, witness, merged);
+        merged.is_missed |= self.is_missed_by(piece, witness)
+            || self.meets_newcomer(piece, before, witness)
+            || self.outlasts_remainder(piece, before, witness, merged);
         if piece.head.dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, witness, merged);
         }
@@ -129,6 +133,18 @@ impl Collection {
     /// That is no write, so no other node lacks anything if the collection is dropped here.
     pub(crate) const fn resend(&mut self, stamp: Stamp) {
         self.head.resent = stamp;
+    }
+
+    /// Returns whether a region that was never heard here has created the same key.
+    ///
+    /// Agreement: it may have copied a region that has evicted the key, and count all members here as seen.
+    fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
+        let born = piece.head.born;
+        born > Stamp::ZERO
+            && born != before.born
+            && before.born > self.head.cleared
+            && !before.is_lacking()
+            && !witness.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born })
     }
 
     /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has

@@ -142,6 +142,9 @@ impl Collection {
         let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
         // Agreement: the base may also be a converted counter, whose increments have ended here.
         let own = image.as_ref().filter(|image| sent.is_none() || image.ends_with(base, piece.shape));
+        // Finality: a delete is forgotten, a client writes the key again, and an old copy is repeated.
+        let is_current = || piece.can_vouch() && witness.source_is_as_current(Time::ZERO, head.gone);
+        let sent = sent.filter(|_| base > head.gone || witness.is_copy() || is_current());
         if let Some(value) = own.map(Image::bytes).or(sent).filter(|_| head.dropped <= base.time) {
             self.rebase(base, value);
         }

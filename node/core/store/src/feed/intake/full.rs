@@ -25,8 +25,10 @@ impl Intake {
     }
 
     /// Notes that an addition to a key was passed over.
-    pub(super) fn pass_over(&mut self, stripe: &Stripe, at: Address, key: &[u8]) {
+    pub(super) fn pass_over(&mut self, stripe: &mut Stripe, at: Address, key: &[u8]) {
         self.note_kept(at.slot, key);
+        self.whole.entry(at.slot).and_modify(|whole| whole.is_incomplete = true);
+        self.region.into_iter().for_each(|region| stripe.ask_again(at.slot, key, region));
         if !stripe.settings.is_sabotaged(Sabotage::SkipsAdditions) {
             self.behind.insert(at.slot);
         }

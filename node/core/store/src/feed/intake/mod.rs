@@ -474,18 +474,19 @@ impl Intake {
             let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
             removals = content.without_additions(held.and_then(|held| stripe.stored(held)), &mut leaf);
             if removals.is_some() || staged.is_some() {
+                let is_absent = held.is_none();
                 self.pass_over(stripe, at, piece.key);
-                if held.is_none() {
+                if is_absent {
                     return Ok(Outcome::Stale);
                 }
             }
         }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
-        let (Self { source, region, .. }, scan) = (&*self, self.scanning.get(&slot));
+        let scan = self.scanning.get(&slot);
         let sender = Sender {
             // The new owner of a slot may have ended what the giver repeats.
-            source: if self.has_taken { Source::Replica } else { *source },
-            region: *region,
+            source: if self.has_taken { Source::Replica } else { self.source },
+            region: self.region,
             seen,
             row: sender_seen,
             is_scanning: scan.is_some(),
@@ -493,15 +494,18 @@ impl Intake {
         };
         let (content, staged) = (removals.as_ref().unwrap_or(content), staged.filter(|_| takes_additions));
         let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
-        // A string that is newer than the piece may still be older than what the source has forgotten. And a source
-        // that lacks a collection cannot tell what it has lost of it, except to a region that returns.
-        let has_list = sender.told.is_some_and(|told| told.list.is_some());
-        let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
-        let is_kept = || self.source == Source::Original || !piece.is_unsure() || is_judged;
+        // A string that is newer than the piece may still be older than what the source has forgotten.
         let is_same = |held: Entry<'_>| held.is_collection() || is_folded(held, content);
         let held = || stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
-        if self.whole.contains_key(&slot) && held().is_none_or(is_same) && is_kept() {
-            self.note_kept(slot, piece.key);
+        if let Some(whole) = self.whole.get_mut(&slot).filter(|_| held().is_none_or(is_same)) {
+            // A source that lacks a collection cannot tell what it has lost of it, except to a region that returns.
+            let has_list = sender.told.is_some_and(|told| told.list.is_some());
+            let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
+            let is_partial = self.source != Source::Original && piece.is_unsure() && !is_judged;
+            if !is_partial || sender.told.is_some_and(|told| told.is_settled(piece.key)) {
+                whole.kept.insert(piece.key.into());
+                whole.partial.extend(is_partial.then(|| piece.key.into()));
+            }
         }
         let reveals_gap = match (self.source, outcome) {
             (Source::Replica, Outcome::Applied) => {

@@ -2,7 +2,7 @@
 
 use node_store::{EvictionPolicy, Feed, Intake, Store};
 
-use super::{Link, evict, node, replica_of, run, settle, the_slot};
+use super::{Link, ask, evict, node, replica_of, run, settle, the_slot};
 use crate::support::at_ms;
 
 const LIMIT: usize = 256 * 1024;
@@ -136,4 +136,20 @@ fn full_region_takes_expiries_of_fields_and_much_shorter_values() {
     }
     Link::new(&us, &eu, 6).flow(6);
     assert_eq!([run(&eu, "HGETALL h", 20), run(&eu, "GET s", 20)].concat(), ["shrinking", "a", "a"]);
+}
+
+#[test]
+fn answer_that_finds_no_room_is_asked_for_again() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+    run(&us, "SET {t}k value", 1);
+    settle(&[&us, &eu], 2);
+    evict(&eu, "{t}k", 5);
+    run(&us, "EXPIRE {t}k 9999", 6);
+    Link::new(&us, &eu, 7).flow(7);
+    eu.settings().set_limits(1 << 40, 1);
+    (1..=20).for_each(|attempt| ask(&eu, &us, attempt * 4_000));
+    assert_eq!(run(&eu, "EXISTS {t}k", 90_000), [":0"]);
+    eu.settings().set_max_memory(0);
+    ask(&eu, &us, 90_000);
+    assert_eq!(run(&eu, "GET {t}k", 90_000), ["value"]);
 }

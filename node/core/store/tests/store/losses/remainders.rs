@@ -206,3 +206,33 @@ fn node_without_a_frontier_folds_its_patches_when_it_hears_of_the_fold() {
         tend(&us, ms + 1);
     }
 }
+
+#[test]
+fn expiry_that_follows_a_write_counts_although_the_key_is_hidden() {
+    let [large, small, third] = regions(&["HSET s user ada"]);
+    run(&small, "HSET s code 7", 10);
+    evict(&small, "s", 11);
+    assert_eq!(run(&small, "HPEXPIRE s 60000 FIELDS 2 code user", 12), [":1", ":-2"]);
+    assert!(run(&small, "HGETEX s PERSIST FIELDS 1 code", 12).is_empty());
+    assert_eq!(run(&small, "PEXPIRE s 90000 NX", 12), [":1"]);
+    assert_eq!(run(&small, "PEXPIRE s 10 NX", 12), [":0"]);
+    assert_eq!(run(&small, "PEXPIRE s 10", 2_000), [":0"], "no write has come just before");
+    let ms = settle_and_ask(&[&large, &small, &third], 2_010);
+    let left = ["PTTL s", "HPTTL s FIELDS 2 code user"].map(|line| run(&large, line, ms)).concat();
+    assert_eq!(left, [format!(":{}", 90_012 - ms), format!(":{}", 60_012 - ms), ":-1".to_owned()]);
+}
+
+#[test]
+fn remainder_takes_no_deleted_base_from_a_copy_that_is_repeated() {
+    let [large, small, third] = regions(&[]);
+    run(&large, "MSET {t}log old, {t}other 1", 10);
+    run(&large, "APPEND {t}log more,", 11);
+    let (copy, _) = Link::new(&large, &small, 12).send(at_ms(12), usize::MAX);
+    run(&large, "DEL {t}log", 13);
+    settle(&[&large, &small, &third], 20);
+    evict(&small, "{t}other", 30);
+    run(&small, "APPEND {t}log new,", 40);
+    [50, 51].into_iter().for_each(|ms| Link::new(&large, &small, ms).deliver(&copy, at_ms(ms), || {}));
+    let ms = settle_and_ask(&[&large, &small, &third], 60);
+    assert_eq!([&large, &small].map(|store| run(store, "GET {t}log", ms)), [["new,"]; 2]);
+}
