@@ -795,7 +795,8 @@ impl World {
     /// Waits until the check of an invariant passes, at most for [`REST`].
     fn wait_for(&mut self, name: &str, check: impl Fn(&Self) -> Result<(), String>) -> Result<(), String> {
         let until = self.now + REST;
-        while self.now < until && self.asks(name, || check(self)).is_err() {
+        while let Some(wrong) = self.asks(name, || check(self)).err().filter(|_| self.now < until) {
+            self.note(|| format!("waits for {wrong}"));
             self.pass(LOOK)?;
         }
         self.asks(name, || check(self))

@@ -66,9 +66,21 @@ impl<'s> Link<'s> {
 
     /// Sends one batch of about this many bytes, and calls `look` whenever a reader could. Returns whether everything
     /// is sent.
-    pub(crate) fn step(&mut self, now: Now, bytes: usize, mut look: impl FnMut()) -> bool {
+    pub(crate) fn step(&mut self, now: Now, bytes: usize, look: impl FnMut()) -> bool {
+        let (batch, is_all) = self.send(now, bytes);
+        self.deliver(&batch, now, look);
+        is_all
+    }
+
+    /// The first half of a [step](Self::step).
+    pub(crate) fn send(&mut self, now: Now, bytes: usize) -> (Vec<Parcel>, bool) {
         let mut batch = Vec::new();
         let polled = self.feed.poll(self.from, now, bytes, |item| batch.push_mut(Parcel::of(item)).bytes());
+        (batch, polled == Polled::Drained)
+    }
+
+    /// The second half.
+    pub(crate) fn deliver(&mut self, batch: &[Parcel], now: Now, mut look: impl FnMut()) {
         if let Some(watched) = &*WATCHED {
             let of_key = batch.iter().map(Parcel::item).filter(|item| item.key() == Some(watched.as_bytes()));
             of_key.for_each(|item| println!("{:?} -> {:?}: {item:?}", self.from.origin(), self.to.origin()));
@@ -82,7 +94,6 @@ impl<'s> Link<'s> {
         batch.iter().for_each(|parcel| changes.add(self.to, parcel.item(), &mut take).unwrap());
         changes.end(self.to, &mut take).unwrap();
         self.intake.end_batch(self.to, now).unwrap();
-        polled == Polled::Drained
     }
 
     /// Lets the receiver ask for what it lacks, and sends the answers.

@@ -14,6 +14,8 @@ pub(super) struct History {
     pub(super) has_dead_region: bool,
     /// Whether all regions hold the keys at the start.
     pub(super) has_keys: bool,
+    /// A region that the others do not know until it [joins](Step::Join).
+    pub(super) late: Option<usize>,
     /// Each step with the indices of two regions, of which it may use only the first, or none.
     pub(super) steps: Vec<(Step, [usize; 2])>,
 }
@@ -30,7 +32,11 @@ pub(super) enum Step {
     Restart,
     /// It starts again from a snapshot.
     Reload,
+    /// It sends everything to the first region, and fails. Its replica takes over with what it has.
+    FailOver,
     Send,
+    /// What is sent arrives only when the link is used next.
+    Post,
     /// The receiver has no room, and may evict nothing.
     SendToFull,
     /// The link breaks before a watermark has arrived.
@@ -49,10 +55,30 @@ pub(super) enum Step {
     Stall,
     /// All regions settle, and then one has no room for its tombstones. Only a dead one has missed them.
     Overflow,
+    /// Another key of each slot is written and deleted.
+    DeleteNeighbors,
+    /// Such a key is written and evicted.
+    EvictNeighbors,
+    /// The late region is linked. Until then clients only add, since a delete ends only what has arrived.
+    Join,
+    /// The same, and it first copies a region, as one does that has never had a link.
+    JoinAndCopy,
+}
+
+impl Step {
+    /// Returns whether a region loses data in this step.
+    pub(super) const fn drops(self) -> bool {
+        matches!(self, Self::Evict | Self::EvictUnsent | Self::Restart | Self::FailOver)
+    }
+
+    /// Returns the number of regions that the step names.
+    pub(super) fn regions(self) -> usize {
+        KINDS.iter().find(|(kind, ..)| *kind == self).unwrap().2
+    }
 }
 
 /// Each step with its name, the number of its regions, and its weight in a draw.
-const KINDS: [(Step, &str, usize, usize); 18] = [
+const KINDS: [(Step, &str, usize, usize); 24] = [
     (Step::Write(0), "add", 1, 18),
     (Step::Write(1), "set", 1, 6),
     (Step::Write(2), "remove", 1, 6),
@@ -61,7 +87,9 @@ const KINDS: [(Step, &str, usize, usize); 18] = [
     (Step::EvictUnsent, "evict-unsent", 1, 3),
     (Step::Restart, "restart", 1, 1),
     (Step::Reload, "reload", 1, 1),
-    (Step::Send, "send", 2, 20),
+    (Step::FailOver, "fail-over", 1, 2),
+    (Step::Send, "send", 2, 14),
+    (Step::Post, "post", 2, 12),
     (Step::SendToFull, "send-to-full", 2, 2),
     (Step::SendSome, "send-some", 2, 3),
     (Step::Ask, "ask", 2, 3),
@@ -71,20 +99,26 @@ const KINDS: [(Step, &str, usize, usize); 18] = [
     (Step::Settle, "settle", 0, 5),
     (Step::Stall, "stall", 1, 4),
     (Step::Overflow, "overflow", 1, 3),
+    (Step::DeleteNeighbors, "delete-neighbors", 1, 4),
+    (Step::EvictNeighbors, "evict-neighbors", 1, 4),
+    (Step::Join, "join", 0, 0),
+    (Step::JoinAndCopy, "join-and-copy", 1, 6),
 ];
 
 impl History {
     pub(super) fn draw(seed: u64) -> Self {
         let (mut random, regions) = (Pcg64Mcg::seed_from_u64(seed), 2 + u8::from(!seed.is_multiple_of(3)));
         let (has_dead_region, has_keys, count) = (random.random_ratio(1, 4), random.random(), usize::from(regions));
+        let late = (regions == 3 && !has_dead_region && random.random()).then(|| 2 * random.random_range(0..2));
         let lots: Vec<_> = KINDS.iter().flat_map(|&(step, .., weight)| vec![step; weight]).collect();
         let draw = |_| {
             let step = lots[random.random_range(0..lots.len())];
-            let drops = matches!(step, Step::Evict | Step::EvictUnsent | Step::Restart);
+            let drops = step.drops() || step == Step::EvictNeighbors;
             let one = random.random_range(usize::from(drops)..count);
             (step, [one, (one + random.random_range(1..count)) % count])
         };
-        Self { regions, has_dead_region, has_keys, steps: (0..STEPS).map(draw).collect() }
+        let steps = (0..STEPS).map(draw).chain([(Step::JoinAndCopy, [1; 2])]).collect();
+        Self { regions, has_dead_region, has_keys, late, steps }
     }
 
     pub(super) fn parse(line: &str) -> Self {
@@ -95,7 +129,8 @@ impl History {
             (*step, [1, 2].map(|at| words.get(at).map_or(0, |word| word.parse().unwrap())))
         };
         let (regions, steps) = (start[..1].parse().unwrap(), steps.split(", ").map(step).collect());
-        Self { regions, has_dead_region: start.contains("dead"), has_keys: start.contains("keys"), steps }
+        let late = start.split_once("late ").map(|(_, late)| late.parse().unwrap());
+        Self { regions, late, has_dead_region: start.contains("dead"), has_keys: start.contains("keys"), steps }
     }
 }
 
@@ -103,6 +138,7 @@ impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (dead, keys) = (" dead".repeat(self.has_dead_region.into()), " keys".repeat(self.has_keys.into()));
         write!(f, "{}{dead}{keys}", self.regions)?;
+        self.late.iter().try_for_each(|late| write!(f, " late {late}"))?;
         for (index, (step, regions)) in self.steps.iter().enumerate() {
             let (_, name, count, _) = KINDS.iter().find(|(kind, ..)| kind == step).unwrap();
             write!(f, "{} {name}", if index == 0 { ':' } else { ',' })?;
