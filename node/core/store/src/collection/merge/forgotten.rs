@@ -163,6 +163,10 @@ impl Collection {
                         merged.note_removed(&member.name, goes_on);
                     }
                     let is_left = member.stamp > gone || goes_on;
+                    if !is_left && to.is_some() && !witness.is_copy() {
+                        // Finality: the floor comes only with the last piece, and a third region may send the member first.
+                        floor = floor.max(removed);
+                    }
                     ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
                 }
             }

@@ -163,3 +163,21 @@ fn set_counts_as_dropped_in_doubt_only_if_it_has_not_expired() {
         assert_eq!((members(&eu, 20).len(), eu.counters().dropped_in_doubt), (0, dropped), "{ttl_ms} ms");
     }
 }
+
+#[test]
+fn member_that_the_first_piece_of_a_copy_removes_does_not_return_from_a_third_region() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 1_000));
+    let names = |step| (0..2_000).step_by(step).map(|number| format!(" {number}")).collect::<String>();
+    run(&us, &format!("SADD {{t}}k{}", names(1)), 1);
+    settle(&[&us, &eu, &asia], 2);
+    run(&us, &format!("SREM {{t}}k{}", names(10)), 10);
+    forget_early(&us, 11);
+    let mut link = Link::new(&us, &eu, 20);
+    while run(&eu, "SCARD {t}k", 20) == [":2000"] {
+        assert!(!link.step(at_ms(20), 1, || {}));
+    }
+    assert_ne!(run(&eu, "SCARD {t}k", 20), [":1800"], "the copy has not ended");
+    send_all(&asia, &eu, 21);
+    link.flow(22);
+    assert_eq!(run(&eu, "SCARD {t}k", 22), [":1800"]);
+}
