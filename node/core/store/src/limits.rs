@@ -231,7 +231,7 @@ pub const CELL_SPAN: Duration = Duration::from_millis(10);
 /// runs empty in doubt at other regions.
 pub(crate) const LIMITED_TOMBSTONE_BYTES_MIN: usize = 1 << 20;
 
-/// An expiry that follows the creation of a collection within this time belongs to it. The same holds for a hidden write.
+/// An expiry belongs to the creation of a collection, or to a hidden write, if it follows within this time.
 pub(crate) const CREATION_SPAN: Duration = Duration::from_secs(1);
 
 /// The streams of a stripe whose last reading is remembered. Policy: the oldest is forgotten, and a trim of that stream

@@ -204,7 +204,7 @@ impl<'e> Edit<'e> {
         self.collection.members.set(Member { tally, ..Member::plain(name, Some(value), self.stamp) });
     }
 
-    /// Returns the expiry that [`set_field_expiry`](Self::set_field_expiry) would replace; `None` if it would find nothing.
+    /// Returns the expiry that [`set_field_expiry`](Self::set_field_expiry) would replace, if it finds the field.
     pub fn expiry_to_change(&self, name: &[u8]) -> Option<Option<Expiry>> {
         self.field_to_change(name).map(|(_, expiry)| expiry)
     }

@@ -299,8 +299,7 @@ impl Members {
 
     /// Returns whether there may be a member whose latest change is no later than a time.
     pub(super) fn has_unchanged_since(&self, time: Time) -> bool {
-        let in_leaf = || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time);
-        self.large.as_ref().map_or_else(in_leaf, |large| large.oldest <= time)
+        self.large.is_some() || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time)
     }
 
     /// Returns the latest change that cannot be [parted](Tally::last_across) from a write up to a time.

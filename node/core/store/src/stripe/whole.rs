@@ -172,7 +172,8 @@ impl Stripe {
         // Finality: this region deletes a key, all regions forget that, and this region starts again empty. Unless it
         // takes over the floor with its refill, it accepts the old value from a region that returns later.
         let is_refilled = is_empty && source == Source::Region && forgotten.latest.at(all_of(own)) > Time::ZERO;
-        // A write stays: with the floor, what has found no room would pass for removed. No region has missed its deletes.
+        // A write stays: under the floor, what has found no room would pass for removed. So the floor waits, unless it
+        // is early: then a third region may still send what was deleted.
         let may_wait = whole.is_incomplete && forgotten.regions != u64::MAX;
         if (doubts.records > Time::ZERO || is_refilled) && !may_wait {
             let before = self.forgotten(slot);
@@ -313,7 +314,7 @@ impl Stripe {
         let is_unsent = |key: &[u8]| !whole.kept.contains(key) || whole.partial.contains(key);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && is_unsent(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
-            // A write stays: the floor of a key that the source holds has come with its piece. That of the slot is about others.
+            // A write stays: a key that the source holds has brought its own floor. The slot's is about other keys.
             let floor = if whole.partial.contains(entry.key()) { Time::ZERO } else { end.floor.time };
             let doubt = self.doubt_of(entry, judge).min(floor);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();

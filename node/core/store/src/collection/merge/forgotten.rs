@@ -164,7 +164,7 @@ impl Collection {
                     }
                     let is_left = member.stamp > gone || goes_on;
                     if !is_left && to.is_some() && !witness.is_copy() {
-                        // Finality: the floor comes only with the last piece, and a third region may send the member first.
+                        // Finality: a third region may send the member again before the last piece brings the floor.
                         floor = floor.max(removed);
                     }
                     ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));

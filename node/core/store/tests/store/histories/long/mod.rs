@@ -218,7 +218,7 @@ impl Regions {
 
     /// Returns whether a write to a key would end otherwise than on one server.
     fn is_spared(&self, key: &str, write: &str) -> bool {
-        // Patches of two regions that do not know of each other are folded apart, and the expiry of a field ends older sums.
+        // Regions that do not know of each other fold patches apart, and the expiry of a field ends older sums.
         let needs_all = ["APPEND", "SETBIT", "PFADD", "HEXPIREAT"].iter().any(|command| write.contains(command));
         self.has_failed_over && key == "clicks1" || self.late.is_some() && needs_all
     }
