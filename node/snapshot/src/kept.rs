@@ -58,7 +58,7 @@ pub enum KeptRole {
     Primary,
     /// A replica that has nothing of other regions.
     Replica,
-    /// A replica whose shard has linked with other regions.
+    /// A replica in a shard that has linked with other regions.
     LinkedReplica,
 }
 

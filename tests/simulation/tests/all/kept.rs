@@ -1,4 +1,4 @@
-//! The merge of kept snapshots, in a node whose role, links and clients change at random.
+//! The merge of kept snapshots. The role, the links and the clients of the node change at random.
 
 use std::time::Duration;
 

@@ -54,7 +54,7 @@ struct Lack {
     expiry: Option<Expiry>,
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
-    /// The bit of the region of `part`, or of one whose answer has found no room, until it is asked.
+    /// The bit of a region that has to be asked: that of `part`, or the sender of an answer that has found no room.
     unasked: u64,
     /// The regions that have sent a copy since the key was last noted, and have no more of it than this node.
     exhausted: u64,
