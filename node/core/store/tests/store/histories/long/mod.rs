@@ -335,8 +335,9 @@ fn region_that_evicts_nothing_ends_as_one_server() {
 #[test]
 fn histories_that_once_failed_end_as_one_server() {
     let given: Option<String> = variable("MERIDIAN_TEST_HISTORY");
-    let lines =
-        given.as_deref().unwrap_or(ONCE_FAILED).lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let violations: Vec<_> = lines.map(History::parse).filter_map(violation).collect();
+    let kept = || ONCE_FAILED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    // An open history is listed as a comment.
+    let lines = given.as_deref().map_or_else(kept, |line| vec![line.trim_start_matches("# ")]);
+    let violations: Vec<_> = lines.into_iter().map(History::parse).filter_map(violation).collect();
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
