@@ -12,7 +12,7 @@
 //! they are, and a link that holds them would appear to have no lag. So the time by which a peer's clock is *certainly*
 //! ahead (the measured offset minus its error) is added. A clock that is behind only makes writes look older, and
 //! nothing is subtracted. The reported lag can therefore be too high by the difference between the clocks, but it is
-//! never too low by more than the measurement error.
+//! never too low by more than the measurement error. While the link to the peer is down, its last measurement counts.
 //!
 //! Stamps themselves may lie ahead of their clock by up to `max_drift`, as after a restart or a promotion. A watermark
 //! from the future says nothing about the writes that are made after it was sent, so it counts as of that moment

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use clock::{Now, Origin, Time};
+use clock::{Now, Offset, Origin, RegionId, Time};
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
 use node_cluster::{Peer, Refilling, Run, ShardIncarnation};
 use node_store::Store;
@@ -21,6 +21,8 @@ pub(super) struct Inbound {
     pub(super) catch_up: Refilling,
     /// The latest watermark that each origin has sent here itself.
     pub(super) vouched: BTreeMap<Origin, Time>,
+    /// The offset that was last measured of each region's clock.
+    pub(super) offsets: BTreeMap<RegionId, Offset>,
 }
 
 impl Inbound {
@@ -34,7 +36,8 @@ impl Inbound {
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        Self { run, incarnation, links, peers, catch_up: Refilling::default(), vouched: BTreeMap::new() }
+        let (vouched, offsets) = Default::default();
+        Self { run, incarnation, links, peers, catch_up: Refilling::default(), vouched, offsets }
     }
 
     /// Replaces the other regions. Returns the former ones.

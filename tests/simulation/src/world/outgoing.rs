@@ -296,6 +296,7 @@ impl Outgoing {
         }
         if let Some(estimate) = self.stream.sender.estimate() {
             inbound.links.measured(peer, estimate);
+            inbound.offsets.insert(peer, estimate.offset);
         }
         Ok(())
     }

@@ -511,6 +511,21 @@ impl Members {
         }
     }
 
+    /// As [`keep_after`](Self::keep_after), for writes that have not ended and [may come back](Tally::drop_until).
+    pub(super) fn drop_until(&mut self, stamp: Stamp) {
+        let mut parted = Vec::new();
+        self.view().changes(&Place::default(), (stamp.time, 0), |members| {
+            for member in members.filter(|member| member.oldest() <= stamp && stamp < member.stamp) {
+                let mut tally = Tally::of(Some(member));
+                tally.drop_until(stamp);
+                parted.extend(tally.write(self.shape).map(|written| (member.name.to_vec(), written)));
+            }
+            true
+        });
+        self.keep_after(stamp);
+        parted.iter().for_each(|(name, written)| _ = self.set(written.member(name)));
+    }
+
     /// Prepares [`keep_after`](Self::keep_after) in a large collection, for about this many members. It changes nothing
     /// that a reader sees. Returns whether there are more.
     pub(crate) fn sift(&mut self, after: Stamp, mut members_max: usize) -> bool {

@@ -23,7 +23,7 @@ use super::{
     tally::Tally,
 };
 use crate::{
-    limits::{PIECE_BYTES, PIECE_MEMBERS},
+    limits::{CREATION_REMOVALS_MAX, PIECE_BYTES, PIECE_MEMBERS},
     progress::Seen,
     records::{Change, Part, Record, State},
 };
@@ -347,7 +347,9 @@ impl Cut<'_> {
         let (mut taken, mut is_all) = (self.take(stored, head, wanted), *wanted == Wanted::Whole);
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
         let is_remainder = self.is_whole && head.dropped > Time::ZERO;
-        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some() || is_remainder) {
+        // A consumer that needs a scan may have forgotten the key early. Only a copy shows that nothing is missing.
+        let is_doubted = || matches!(wanted, Wanted::News(_)) && stored.removed() <= CREATION_REMOVALS_MAX;
+        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted()) {
             (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();

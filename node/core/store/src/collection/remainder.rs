@@ -9,7 +9,7 @@
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
-//! The exception is a whole sum, which an eviction has kept or another region has sent.
+//! The exceptions are a whole sum, which an eviction has kept or another region has sent, and the expiry of a field.
 //!
 //! So to become a remainder, a hidden collection drops its older members. While that would drop [`Unsent`] ones, it
 //! stays hidden instead.
@@ -94,10 +94,16 @@ impl Collection {
         sent.lacks.iter().for_each(|lacked| head.lack(lacked));
     }
 
-    /// Stops waiting for the missing writes, and serves the members after them. Returns whether there are any.
-    pub(crate) fn give_up_missing(&mut self) -> bool {
+    /// Stops waiting for the missing writes, and serves the members after them, unless that would drop an unsent write.
+    /// The `stamp` makes feeds tell all regions. Returns whether it has stopped.
+    pub(crate) fn give_up_missing(&mut self, unsent: Unsent, stamp: Stamp) -> bool {
+        if self.would_drop(unsent, self.head.missing()) {
+            return false;
+        }
         self.drop_until(self.head.missing());
-        self.serve_rest()
+        self.serve_rest();
+        self.resend(stamp);
+        true
     }
 
     /// Returns whether a remainder of this time would leave out an unsent write.
@@ -252,7 +258,7 @@ impl Collection {
             Some(time) => {
                 self.lack_until(time);
                 (self.head.dropped, self.head.copied) = (Time::ZERO, None);
-                self.members.keep_after(last_at(time));
+                self.members.drop_until(last_at(time));
             }
         }
     }

@@ -169,10 +169,10 @@ impl<'a> Tally<'a> {
         self.shares.len() > SHARES_MAX
     }
 
-    /// Returns the least stamp that the tally of a member with this stamp keeps, also in taken cells.
+    /// Returns the least stamp that the tally of a member with this stamp keeps, also in taken cells and in its expiry.
     pub(super) fn oldest(&self, member: Stamp) -> Stamp {
         let cells = self.shares.iter().filter_map(|share| share.cells.starts().next());
-        cells.fold(self.writes().fold(member, Stamp::min), Stamp::min)
+        cells.chain(self.ending.map(|ending| ending.life)).fold(self.writes().fold(member, Stamp::min), Stamp::min)
     }
 
     /// Returns the greatest of the [writes](Self::writes).
@@ -232,6 +232,13 @@ impl<'a> Tally<'a> {
         self.shares.iter_mut().for_each(|share| share.clear(stamp));
     }
 
+    /// Leaves out the terms up to a stamp, which may come back. What limits them stays: the expiry, and a bound.
+    pub(super) fn drop_until(&mut self, stamp: Stamp) {
+        let (bound, ending) = (self.base.filter(Base::is_bound), self.ending);
+        self.clear(stamp);
+        (self.base, self.ending) = (self.base.or(bound), ending);
+    }
+
     /// Takes a removal that is known to have ended a term with this stamp.
     pub(super) fn remove_until(&mut self, stamp: Stamp) {
         self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
@@ -265,15 +272,12 @@ impl<'a> Tally<'a> {
     }
 
     /// Returns the time of the latest write that has to go if those up to a time are dropped, and may be fetched again.
-    /// Shares come back whole, and each by itself. An expiry or a drain ties them together.
+    /// Shares come back whole, and each by itself. A drain goes with the shares that it has taken.
     pub(super) fn last_across(&self, time: Time) -> Option<Time> {
-        let is_drained = self.base.is_some_and(|base| base.is_bound()) || self.shares.iter().any(Share::is_touched);
-        if is_drained || self.ending.is_some() {
-            return self.latest().map(|latest| latest.time);
-        }
         let begun =
             self.shares.iter().filter(|share| share.cells.starts().next().is_some_and(|first| first.time <= time));
-        begun.map(|share| share.last.time).filter(|last| *last > time).max()
+        let lasts = begun.filter_map(|share| if share.is_touched() { self.latest() } else { Some(share.last) });
+        lasts.map(|last| last.time).filter(|last| *last > time).max()
     }
 
     /// Returns the stamp of the latest plain write or removal.

@@ -233,6 +233,22 @@ impl<'a> View<'a> {
         is_found
     }
 
+    /// Visits the members from one place to another, or to the end, with the removed ones.
+    pub(super) fn visit_range(&self, from: &Place, to: Option<&Place>, mut visit: impl FnMut(Member<'a>)) {
+        self.changes(from, (Time::ZERO, 0), |members| {
+            let mut is_in_range = true;
+            for member in members {
+                let spot = self.shape.order().spot(&member.name, &[]);
+                let is_before_end = to.is_none_or(|to| spot < to.spot());
+                is_in_range &= is_before_end;
+                if is_before_end && spot >= from.spot() {
+                    visit(member);
+                }
+            }
+            is_in_range
+        });
+    }
+
     /// Visits the members of the leaves from that of a place on, with the removed ones. It may pass over those that
     /// were changed before a time, or before the log had so many items. After each leaf, `visit` returns whether it
     /// wants another. Returns where the next one begins, or `None` at the end.

@@ -3,7 +3,7 @@
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::{Source, Stripe};
 use crate::{
     progress::{Forgotten, Matrix, Seen, all_of},
     records::bit,
@@ -56,12 +56,14 @@ impl Stripe {
 
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
     /// concerned, and as far as those of this region are.
-    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, matrix: &Matrix) -> [Seen; 2] {
+    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, source: Source, matrix: &Matrix) -> [Seen; 2] {
         let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
         let own_region = all_of(own.region());
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
+        } else if let Some(returned) = self.returned_until(slot, matrix).filter(|_| source == Source::Region) {
+            seen = seen.with(|origin, time| Some(if origin == own_region { returned } else { time }));
         }
         for (origin, time) in
             forgotten.latest.iter().filter(|&(origin, time)| self.was_under_base(slot, Stamp { time, origin }))
@@ -79,6 +81,16 @@ impl Stripe {
             }
         }
         [seen, for_own]
+    }
+
+    /// Returns up to when a slot has all writes of this region, if other regions have yet to return what it may lack.
+    ///
+    /// Finality: a primary with less data hands over before it hears another region. Its watermark has a gap.
+    fn returned_until(&self, slot: Slot, matrix: &Matrix) -> Option<Time> {
+        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
+        let heard = listed.iter().filter(|(of, _)| of.region() != own.region()).map(|(_, time)| time).max()?;
+        let informed = listed.iter().filter(|(of, _)| of.region() == own.region() && matrix.birth(*of) < heard);
+        informed.map(|(_, time)| time).max().filter(|_| heard <= matrix.birth(own))
     }
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.

@@ -64,11 +64,11 @@ impl Stripe {
         }
         let (key, newest) = (held.key().to_vec(), held.stamp());
         let (at, stamp) = (self.address(slot, &key), self.issue(slot, newest, Time::ZERO));
-        self.log_change(slot, Item::key(slot, at.hash, stamp));
-        self.change_collection(at, &key, |collection| {
-            collection.give_up_missing();
-            collection.resend(stamp);
-        });
+        let (unsent, mut has_stopped) = (Unsent { region: stamp.origin.region(), after: self.settled(slot) }, false);
+        self.change_collection(at, &key, |collection| has_stopped = collection.give_up_missing(unsent, stamp));
+        if has_stopped {
+            self.log_change(slot, Item::key(slot, at.hash, stamp));
+        }
         true
     }
 

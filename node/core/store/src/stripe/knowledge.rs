@@ -100,11 +100,14 @@ impl<'a> Knowledge<'a> {
     /// It has arrived before, even if it is one of the last writes of a failed primary, which no watermark names.
     fn is_repeated(&self, Stamp { time, origin }: Stamp) -> bool {
         let is_own_scan = self.sender.is_scanning && self.sender.region == Some(origin.region());
-        let Some(seen) = self.sender.seen.filter(|_| is_own_scan) else { return false };
-        let latest = seen.iter().filter(|(other, _)| Self::are_siblings(*other, origin)).max_by_key(|(_, to)| *to);
-        latest.is_some_and(|(origin, scanned)| {
-            time <= scanned && self.stripe.has_origin_watermark(self.slot, Stamp { time: scanned.next(), origin })
-        })
+        is_own_scan && self.overtaken().is_some_and(|sent| time <= sent)
+    }
+
+    /// Returns when the source has said what it has seen, if a later watermark of the source has arrived since.
+    fn overtaken(&self) -> Option<Time> {
+        let own = self.sender.seen?.iter().filter(|(of, _)| Some(of.region()) == self.sender.region);
+        let (origin, sent) = own.filter(|(of, _)| Self::is_real(*of)).max_by_key(|(_, to)| *to)?;
+        self.stripe.has_origin_watermark(self.slot, Stamp { time: sent.next(), origin }).then_some(sent)
     }
 
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
@@ -144,6 +147,14 @@ impl<'a> Knowledge<'a> {
             counts && reached < time.min(until)
         };
         seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
+    }
+
+    /// Returns whether the source has heard a region of which nothing has come here.
+    ///
+    /// Finality: a newcomer removes a member, forgets that early, and the source passes on its traces and its watermark.
+    fn passes_on_newcomer(&self) -> bool {
+        let is_unheard = |origin: Origin| self.stripe.known_of(self.slot, origin.region()) == Time::ZERO;
+        self.sender.seen.is_some_and(|seen| seen.iter().any(|(origin, time)| time > seen.base() && is_unheard(origin)))
     }
 
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
@@ -294,8 +305,8 @@ impl Witness for Knowledge<'_> {
     fn floor_if_repeated(&self, sent: &Head) -> Stamp {
         let Self { stripe, slot, sender, .. } = *self;
         let is_repeated = sender.source == Source::Region
-            && sender.seen.is_none()
-            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_origin_watermark(slot, stamp));
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_origin_watermark(slot, stamp))
+            && (sender.seen.is_none() || self.overtaken().is_some());
         if is_repeated { stripe.floor(slot) } else { Stamp::ZERO }
     }
 
@@ -338,14 +349,15 @@ impl Witness for Knowledge<'_> {
     }
 
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
+        let is_traced = || self.sender.told.is_some_and(|it| it.traces.has(Trace::of_key(self.key).of_member(name)));
         if !self.doubts(gone) {
-            return Verdict::Accepted;
+            return if self.passes_on_newcomer() && is_traced() { Verdict::Removed } else { Verdict::Accepted };
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if told.traces.has(Trace::of_key(self.key).of_member(name)) {
+        if is_traced() {
             Verdict::Removed
         } else if stamp <= self.doubt_of_key(told, has_had, gone) {
             Verdict::Unknown

@@ -216,9 +216,13 @@ impl Stripe {
 
     /// Returns whether every region has had its time to answer for a key.
     pub(super) fn is_overdue(&self, slot: Slot, key: &[u8], now: Time) -> bool {
-        self.lacks.keys.get(&(slot, key.into())).is_some_and(|lack| {
-            u32::from(lack.attempts) > self.settings.peers().count_ones() || now > lack.since.after(2 * LACK_RETRY)
-        })
+        let lack = self.lacks.keys.get(&(slot, key.into()));
+        lack.is_some_and(|lack| self.is_full_round(lack.attempts) || now > lack.since.after(2 * LACK_RETRY))
+    }
+
+    /// Returns whether so many attempts have given each region a turn.
+    fn is_full_round(&self, attempts: u8) -> bool {
+        u32::from(attempts) > self.settings.peers().count_ones()
     }
 
     /// Returns whether other regions are being asked for a key.
@@ -256,7 +260,7 @@ impl Stripe {
         self.find(at, name).into_iter().for_each(|handle| _ = self.stop_hiding(*slot, handle));
         let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
         let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
-        if u32::from(attempts) > self.settings.peers().count_ones() {
+        if self.is_full_round(attempts) {
             // Beside a dead region, the frontier would never end the wait.
             self.find(at, name).into_iter().for_each(|handle| _ = self.stop_waiting(*slot, handle));
         }

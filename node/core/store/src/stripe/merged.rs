@@ -158,18 +158,15 @@ impl Stripe {
     /// Begins or stops to ask other regions for a collection.
     fn follow_lack(
         &mut self,
-        &Arrival { at, key, content, sender, now }: &Arrival<'_>,
+        &Arrival { at, key, sender, now, .. }: &Arrival<'_>,
         head: &Head,
         before: &Before,
         merged: &Merged,
     ) {
         let is_used = merged.shows_use || merged.has_lost || before.was_value;
-        if !head.is_lacking() && head.awaits_creation() && !content.can_vouch() {
-            // The source will not say that it has sent all of the creation. Only its next watermark does.
-            self.ask_for(at.slot, key, head.top, now);
-        } else if !head.is_lacking() {
-            let goes_on_asking = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
-            if !goes_on_asking {
+        if !head.is_lacking() {
+            let may_get_more = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
+            if !may_get_more && !head.awaits_creation() {
                 self.end_lack(at.slot, key);
             }
         } else if is_used && !merged.is_copying {

@@ -50,6 +50,9 @@ impl World {
                     let behind = region.processes.iter().map(|process| now.wall.since(process.clock.at(self.now).wall));
                     let ahead =
                         self.gateways_of(from).map(|at| self.gateways[at].clock.at(self.now).wall.since(now.wall));
+                    // A link that is cut cannot measure again after a clock was set.
+                    let kept = inbound.offsets.get(&region.make.id).filter(|_| self.cut_link == Some((to, from)));
+                    let ahead = ahead.chain(kept.map(|offset| now.wall.shifted(*offset).since(now.wall)));
                     let most = way + behind.max().unwrap_or_default() + ahead.max().unwrap_or_default();
                     let is_complete = inbound.links.is_complete();
                     if lag > most || !is_complete {

@@ -1,5 +1,7 @@
 //! Members that are held here. The source may have removed them, and forgotten that.
 
+use std::cmp::Ordering;
+
 use clock::{Stamp, Time};
 
 use super::{Merged, Verdict, Witness};
@@ -7,7 +9,7 @@ use crate::{
     collection::{
         Collection, ending,
         head::{Head, just_under, last_at},
-        leaf::{Member, Unpacking},
+        leaf::Member,
         order::{Place, Shape},
         piece::{Content, Extent},
         tally::Tally,
@@ -74,14 +76,15 @@ impl Collection {
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
         let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
-        let (floor, mut latest) = (gone.min(last_at(until)), Time::ZERO);
+        let (floor, mut latest) = (if piece.ends_only_seen { gone.min(last_at(until)) } else { gone }, Time::ZERO);
         if self.may_have_removed(floor) {
             let sent = by_name(piece, self.members.shape);
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
                     let counts = |term: &Stamp| {
-                        !has_floor || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
+                        term.time <= until && !has_floor
+                            || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
                     };
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
@@ -100,11 +103,14 @@ impl Collection {
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
-        // Finality: a delete is forgotten, a region that has started empty creates the key without that floor, and a
-        // replica still holds the former collection.
-        let is_anew = witness.is_copy() && self.head.born < piece.head.named;
-        let gone = piece.head.gone.max(if is_anew { just_under(piece.head.named) } else { Stamp::ZERO });
-        let order = self.members.shape.order();
+        // Finality: a delete is forgotten, a newcomer brings the key without that floor, and a replica still holds the
+        // former collection.
+        let former = match self.head.born.cmp(&piece.head.named) {
+            Ordering::Less if witness.is_copy() => just_under(piece.head.named),
+            Ordering::Greater if witness.is_copy() && self.head.born != self.head.base => self.head.latest.greatest(),
+            _ => Stamp::ZERO,
+        };
+        let gone = piece.head.gone.max(former);
         if !self.may_have_removed(gone) {
             return;
         }
@@ -112,67 +118,59 @@ impl Collection {
         // Agreement: a primary forgets a removal, and a newcomer brings the older member. A replica that has kept the
         // removal would decide otherwise.
         let (forgets_too, mut floor) = (witness.is_copy() && piece.ends_only_seen, self.head.gone);
-        let look = |members: Unpacking<'_>| {
-            let mut is_in_range = true;
-            for member in members {
-                let spot = order.spot(&member.name, &[]);
-                let is_before_end = to.is_none_or(|to| spot < to.spot());
-                is_in_range &= is_before_end;
-                if !(is_before_end && spot >= from.spot() && member.oldest() <= gone) {
-                    continue;
+        self.members.view().visit_range(from, to, |member| {
+            if member.oldest() > gone {
+                return;
+            }
+            if !may_show(member) {
+                if forgets_too && member.tally.is_empty() && sent(&member.name).is_none() {
+                    floor = floor.max(member.stamp);
+                    ended.push((member.name.to_vec(), None));
                 }
-                if !may_show(member) {
-                    if forgets_too && member.tally.is_empty() && sent(&member.name).is_none() {
-                        floor = floor.max(member.stamp);
-                        ended.push((member.name.to_vec(), None));
-                    }
-                    continue;
-                }
-                if shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp) {
-                    continue;
-                }
-                let mut tally = Tally::of(Some(member));
-                let theirs = Tally::of(sent(&member.name));
-                let terms = tally.terms_in_doubt(&theirs, gone);
-                // The field may have lapsed at a source that has not seen its extension.
-                let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
-                let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
-                let known = terms.iter().copied().filter(|it| witness.is_copy() || knows_expiry && was_held(it)).max();
-                let mut removed = known;
-                for term in terms.into_iter().filter(|term| Some(*term) > known) {
-                    match witness.judge_unsent(&member.name, term, gone) {
-                        Verdict::Accepted => {}
-                        Verdict::Removed => removed = removed.max(Some(term)),
-                        // Only the extension of this field is unknown there, which says nothing about other members.
-                        _ if was_held(&term) => removed = removed.max(Some(term)),
-                        Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
-                    }
-                }
-                if let Some(removed) = removed {
-                    // A write stays: what the original has only dropped must be able to come back.
-                    let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
-                    if is_dropped {
-                        tally.clear(removed)
-                    } else {
-                        tally.remove_until(removed)
-                    }
-                    // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
-                    let is_doubt = Some(removed) > known;
-                    let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
-                    if is_doubt {
-                        merged.note_removed(&member.name, goes_on);
-                    }
-                    let is_left = member.stamp > gone || goes_on;
-                    if !is_left && to.is_some() && !witness.is_copy() {
-                        // Finality: a third region may send the member again before the last piece brings the floor.
-                        floor = floor.max(removed);
-                    }
-                    ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
+                return;
+            }
+            if shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp) {
+                return;
+            }
+            let mut tally = Tally::of(Some(member));
+            let theirs = Tally::of(sent(&member.name));
+            let terms = tally.terms_in_doubt(&theirs, gone);
+            // The field may have lapsed at a source that has not seen its extension.
+            let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
+            let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
+            let known = terms.iter().copied().filter(|it| witness.is_copy() || knows_expiry && was_held(it)).max();
+            let mut removed = known;
+            for term in terms.into_iter().filter(|term| Some(*term) > known) {
+                match witness.judge_unsent(&member.name, term, gone) {
+                    Verdict::Accepted => {}
+                    Verdict::Removed => removed = removed.max(Some(term)),
+                    // Only the extension of this field is unknown there, which says nothing about other members.
+                    _ if was_held(&term) => removed = removed.max(Some(term)),
+                    Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                 }
             }
-            is_in_range
-        };
-        self.members.view().changes(from, (Time::ZERO, 0), look);
+            if let Some(removed) = removed {
+                // A write stays: what the original has only dropped must be able to come back.
+                let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
+                if is_dropped {
+                    tally.clear(removed)
+                } else {
+                    tally.remove_until(removed)
+                }
+                // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
+                let is_doubt = Some(removed) > known;
+                let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
+                if is_doubt {
+                    merged.note_removed(&member.name, goes_on);
+                }
+                let is_left = member.stamp > gone || goes_on;
+                if !is_left && to.is_some() && !witness.is_copy() {
+                    // Finality: a third region may send the member again before the last piece brings the floor.
+                    floor = floor.max(removed);
+                }
+                ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
+            }
+        });
         self.head.gone = floor;
         merged.is_regained |= !ended.is_empty();
         merged.has_dropped_old |= !ended.is_empty() && gone <= self.head.gone;
@@ -186,7 +184,7 @@ impl Collection {
 }
 
 /// Returns a search for the members of a piece, as far as it has this shape.
-fn by_name<'a>(piece: &Content<'a>, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> {
+pub(super) fn by_name<'a>(piece: &Content<'a>, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> {
     let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == shape).collect();
     sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     move |name| sent.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| sent[index])

@@ -206,7 +206,11 @@ impl Collection {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
         sent.clear(head.cleared);
         let held = Tally::of(self.members.view().member(&member.name));
-        sent.drop_idle_shares(&held, |last| last <= gone && witness.has_seen(last));
+        let is_old = |write: Stamp| write <= gone && witness.has_seen(write);
+        // Finality: a share that was only evicted here still has to be taken in the nodes that get it from this one.
+        let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
+        let has_news = sent.writes().any(|write| !is_old(write));
+        sent.drop_idle_shares(&held, |last| is_old(last) && !(has_news && last.time <= missing));
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
         let mut is_removed = false;
@@ -217,18 +221,26 @@ impl Collection {
         if is_in_part && !can_vouch && !witness.is_copy() && sent.last_across(dropped).is_none() {
             // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
             sent.writes().filter(|it| it.time <= dropped && !witness.has_seen(*it)).for_each(|it| head.lack(it));
-            sent.clear(last_at(dropped));
+            sent.drop_until(last_at(dropped));
         } else if is_in_part && !is_whole {
             head.hide_remainder();
         }
         let (doubtful, is_lacking) =
             (if is_whole { Vec::new() } else { sent.terms_in_doubt(&held, gone) }, head.is_lacking());
-        let is_traced =
-            |term: &Stamp| witness.judge_old(&member.name, *term, *term, gone, can_vouch) == Verdict::Removed;
-        if is_lacking && !witness.is_copy() && doubtful.iter().any(is_traced) {
-            // Pieces of this node would say that the member is not removed. A whole copy will tell.
-            let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|known| known != *write);
-            return sent.writes().filter(is_news).for_each(|write| head.lack(write));
+        if is_lacking && !witness.is_copy() {
+            if !has_news {
+                // Finality: a sum is drained and forgotten, and an old piece is repeated.
+                return;
+            }
+            // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
+            match doubtful.iter().max().filter(|_| !(can_vouch && witness.source_is_as_current(Time::ZERO, gone))) {
+                Some(latest) if sent.last_across(latest.time).is_none() => sent.drop_until(*latest),
+                Some(_) if !witness.is_settled(gone) => {
+                    let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|it| it != *write);
+                    return sent.writes().filter(is_news).for_each(|write| head.lack(write));
+                }
+                _ => {}
+            }
         }
         for term in doubtful {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
@@ -264,10 +276,10 @@ impl Collection {
         } else if joined.is_overfull() && !is_lacking && head.dropped == Time::ZERO && !witness.is_copy() {
             merged.unsettled.push((*member.name).into());
         }
-        let is_old = !is_left && joined.writes().all(|write| write <= gone && witness.has_seen(write));
-        if joined == held || held == Tally::default() && is_old && !is_kept {
+        if joined == held || held == Tally::default() && !is_left && !is_kept && joined.writes().all(is_old) {
             return;
         }
+        merged.is_regained |= joined.writes().eq(held.writes()) && joined.terms().ne(held.terms());
         joined.missing().into_iter().for_each(|value| head.lack(value));
         for write in joined.writes().filter(|write| !held.writes().any(|known| known == *write)) {
             head.note(write);

@@ -40,7 +40,7 @@ pub(crate) struct Merged {
     pub(crate) has_new_lack: bool,
     /// Whether a whole copy has brought back what was dropped here.
     pub(crate) has_adopted: bool,
-    /// Whether another region may have more of a [remainder](super::remainder).
+    /// Whether another region may have more of a [remainder](super::remainder), or of a creation.
     pub(crate) wants_copy: bool,
     /// The members that have to be [rewritten](Collection::rewrite), since other regions may have merged them otherwise.
     pub(crate) unsettled: Vec<Box<[u8]>>,

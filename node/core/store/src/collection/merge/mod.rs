@@ -8,6 +8,7 @@
 //! lacks      writes that are missing here
 //! forgotten  members that the source may have removed
 //! members    members that have arrived
+//! missed     writes that the source lacks without knowing it
 //! merged     what the node has to do afterwards
 //! ```
 
@@ -16,6 +17,7 @@ mod head;
 mod lacks;
 mod members;
 mod merged;
+mod missed;
 mod witness;
 
 use clock::{Stamp, Time};
@@ -62,7 +64,9 @@ impl Collection {
         let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
         self.judge_held(piece, &before, witness, &mut merged);
         if piece.shape == self.members.shape {
+            let is_checked = staged.is_none() && piece.is_resent(witness);
             self.merge_members(piece, staged, adopts, witness, &mut merged);
+            merged.is_missed |= is_checked && self.has_member_missed_by(piece, witness);
         }
         self.note_lost_expiry(piece, &before, witness, &mut merged);
 
@@ -111,6 +115,9 @@ impl Collection {
         if piece.head.dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, witness, merged);
         }
+        // No further piece will say that all of the creation is sent. Only a watermark does.
+        let is_last = piece.extent != Extent::Changes && !merged.is_copying;
+        merged.wants_copy |= is_last && self.head.awaits_creation() && !self.head.is_lacking();
         merged.has_changed =
             merged.is_regained || !merged.unsettled.is_empty() || !merged.stamps.is_empty() || self.head != *before;
     }
@@ -133,30 +140,5 @@ impl Collection {
     /// That is no write, so no other node lacks anything if the collection is dropped here.
     pub(crate) const fn resend(&mut self, stamp: Stamp) {
         self.head.resent = stamp;
-    }
-
-    /// Returns whether a region that was never heard here has created the same key.
-    ///
-    /// Agreement: it may have copied a region that has evicted the key, and count all members here as seen.
-    fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
-        let born = piece.head.born;
-        born > Stamp::ZERO
-            && born != before.born
-            && before.born > self.head.cleared
-            && !before.is_lacking()
-            && !witness.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born })
-    }
-
-    /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has
-    /// evicted the write has passed on its watermark.
-    fn is_missed_by(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
-        let (head, sent) = (&self.head, &piece.head);
-        let is_missed = |write: Stamp| {
-            let is_named = write.time <= sent.dropped || sent.latest.covers(write);
-            write > head.cleared.max(sent.gone) && !is_named && witness.source_has_seen(write)
-        };
-        matches!(piece.extent, Extent::Whole { to: None, .. })
-            && !head.is_lacking()
-            && head.latest.iter().any(is_missed)
     }
 }

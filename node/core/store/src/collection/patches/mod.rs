@@ -137,7 +137,10 @@ impl Collection {
         let sent = piece.leaf.members().next().filter(|_| piece.base() == Some(base)).and_then(|sent| sent.value);
         // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
         let is_all = witness.is_copy() && piece.can_vouch();
-        let is_level = head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && is_all;
+        // A region with an older part answers the creation before any region folds it.
+        let is_unanswered = head.resent < head.named && head.named <= base && !witness.is_copy();
+        let is_level =
+            head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && (is_all || is_unanswered);
         let has_arrived = sent.is_some() || is_all || witness.has_all_until(base.time);
         let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
         // Agreement: the base may also be a converted counter, whose increments have ended here.

@@ -37,6 +37,8 @@ pub(super) enum Step {
     Send,
     /// What is sent arrives only when the link is used next.
     Post,
+    /// All that was sent or posted on a link arrives once more.
+    Repeat,
     /// The receiver has no room, and may evict nothing.
     SendToFull,
     /// The link breaks before a watermark has arrived.
@@ -55,10 +57,14 @@ pub(super) enum Step {
     Stall,
     /// All regions settle, and then one has no room for its tombstones. Only a dead one has missed them.
     Overflow,
+    /// A region has no room for its tombstones, whoever has missed them. Doubt may then cost any region members.
+    Forget,
     /// Another key of each slot is written and deleted.
     DeleteNeighbors,
     /// Such a key is written and evicted.
     EvictNeighbors,
+    /// The other regions remove one. It is late until it joins again.
+    Leave,
     /// The late region is linked. Until then clients only add, since a delete ends only what has arrived.
     Join,
     /// The same, and it first copies a region, as one does that has never had a link.
@@ -78,7 +84,7 @@ impl Step {
 }
 
 /// Each step with its name, the number of its regions, and its weight in a draw.
-const KINDS: [(Step, &str, usize, usize); 24] = [
+const KINDS: [(Step, &str, usize, usize); 27] = [
     (Step::Write(0), "add", 1, 18),
     (Step::Write(1), "set", 1, 6),
     (Step::Write(2), "remove", 1, 6),
@@ -90,6 +96,7 @@ const KINDS: [(Step, &str, usize, usize); 24] = [
     (Step::FailOver, "fail-over", 1, 2),
     (Step::Send, "send", 2, 14),
     (Step::Post, "post", 2, 12),
+    (Step::Repeat, "repeat", 2, 5),
     (Step::SendToFull, "send-to-full", 2, 2),
     (Step::SendSome, "send-some", 2, 3),
     (Step::Ask, "ask", 2, 3),
@@ -99,8 +106,10 @@ const KINDS: [(Step, &str, usize, usize); 24] = [
     (Step::Settle, "settle", 0, 5),
     (Step::Stall, "stall", 1, 4),
     (Step::Overflow, "overflow", 1, 3),
+    (Step::Forget, "forget", 1, 12),
     (Step::DeleteNeighbors, "delete-neighbors", 1, 4),
     (Step::EvictNeighbors, "evict-neighbors", 1, 4),
+    (Step::Leave, "leave", 1, 6),
     (Step::Join, "join", 0, 0),
     (Step::JoinAndCopy, "join-and-copy", 1, 6),
 ];
@@ -110,7 +119,9 @@ impl History {
         let (mut random, regions) = (Pcg64Mcg::seed_from_u64(seed), 2 + u8::from(!seed.is_multiple_of(3)));
         let (has_dead_region, has_keys, count) = (random.random_ratio(1, 4), random.random(), usize::from(regions));
         let late = (regions == 3 && !has_dead_region && random.random()).then(|| 2 * random.random_range(0..2));
-        let lots: Vec<_> = KINDS.iter().flat_map(|&(step, .., weight)| vec![step; weight]).collect();
+        let left_out = [Step::Forget, Step::Leave].map(|step| random.random_ratio(2, 3).then_some(step));
+        let kinds = KINDS.iter().filter(|(step, ..)| !left_out.contains(&Some(*step)));
+        let lots: Vec<_> = kinds.flat_map(|&(step, .., weight)| vec![step; weight]).collect();
         let draw = |_| {
             let step = lots[random.random_range(0..lots.len())];
             let drops = step.drops() || step == Step::EvictNeighbors;

@@ -1,15 +1,17 @@
 //! The keys of a history: what clients do to them, and what a reader gets.
 
+use std::collections::BTreeSet;
+
 use node_store::Store;
 
 use crate::support::nodes::{read, run, transact};
 
-/// Each key with its read, and its four [writes](super::Step::Write). `#` stands for the number of the step, and `..`
-/// makes [`WIDE`] members of a word.
+/// Each key with its read, and its four [writes](super::Step::Write). `#` stands for the number of the step, `^` for
+/// a bit of its own, and `..` makes [`WIDE`] members of a word.
 ///
 /// Commands with `;` between them are a transaction, and those with `&` follow each other. Only a [drain](write)
-/// depends on what its region holds. Sums have no reset, since that may take concurrent increments with it.
-pub(super) const KEYS: [(&str, &str, [&str; 4]); 26] = [
+/// depends on what its region holds.
+pub(super) const KEYS: [(&str, &str, [&str; 4]); 29] = [
     ("string", "GET", ["SET #", "SET #", "DEL", "DEL"]),
     ("hash", "HGETALL", ["HSET f# #", "HSET a #", "HDEL a", "DEL"]),
     ("row", "HGETALL", ["HSET f# #;EXPIRE 9999", "DEL;HSET a #;EXPIRE 9999", "HDEL a", "HSET a #&EXPIRE 9999"]),
@@ -36,7 +38,13 @@ pub(super) const KEYS: [(&str, &str, [&str; 4]); 26] = [
     ("buffer", "SMEMBERS", ["SADD #", "SADD #", "SMEMBERS;DEL", "SMEMBERS;DEL"]),
     ("clicks0", "GET", ["INCRBY #", "GETDEL", "GETDEL", "GETSET 0"]),
     ("clicks1", "GET", ["INCRBY #", "GETDEL", "GETDEL", "GETSET 0"]),
+    ("marks", "HGETALL", ["HINCRBY n ^", "HINCRBY m ^", "HGETALL;DEL", "HDEL n"]),
+    ("hits", "GET", ["INCRBY ^", "INCRBY ^", "GET;DEL", "DEL"]),
+    ("fades", "HGETALL", ["HSET a # f# #", "PEXPIRE 2500", "HDEL a", "DEL"]),
 ];
+
+/// The keys that need not end as on one server: a reset or an expiry takes concurrent writes with it.
+pub(super) const LOOSE: [&str; 3] = ["marks", "hits", "fades"];
 
 /// More members than a piece has.
 pub(super) const WIDE: usize = 400;
@@ -74,6 +82,28 @@ pub(super) fn served(store: &Store, key: &str, command: &str, ms: u64) -> String
     expiries.filter(|expiry| !expiry.starts_with(":-")).fold(content(store, key, command, ms), |all, it| all + &it)
 }
 
+/// A key, the first letter of a field, and the number or the bit that a step has written there.
+pub(super) type Value = (&'static str, char, u64);
+
+/// Returns the values that readers get, of the keys in which each shows its step.
+pub(super) fn values(store: &Store, ms: u64) -> BTreeSet<Value> {
+    let shown = ["string", "hash", "row", "list", "log", "queue", "buffer"];
+    let mut values = BTreeSet::new();
+    for (key, read, [add, ..]) in KEYS.into_iter().filter(|(key, ..)| shown.contains(key) || LOOSE.contains(key)) {
+        let mut field = ' ';
+        for word in content(store, key, read, ms).split([' ', ',', ':']) {
+            match word.parse::<u64>() {
+                Ok(sum) if add.contains('^') => {
+                    values.extend((0..64).filter(|bit| sum >> bit & 1 == 1).map(|bit| (key, field, bit)));
+                }
+                Ok(number) => _ = values.insert((key, field, number)),
+                Err(_) => field = word.chars().next().unwrap_or(field),
+            }
+        }
+    }
+    values
+}
+
 fn with_key(command: &str, key: &str) -> String {
     let mut words: Vec<_> = command.split(' ').map(str::to_owned).collect();
     words.insert(1, key.to_owned());
@@ -94,7 +124,7 @@ fn content(store: &Store, key: &str, command: &str, ms: u64) -> String {
     }
     let mut lines = run(store, &with_key(command, key), ms);
     lines.retain(|line| line != ":0");
-    lines.iter_mut().for_each(|line| line.truncate(8));
+    lines.iter_mut().for_each(|line| line.truncate(16));
     match command {
         "SMEMBERS" => lines.sort_unstable(),
         "HGETALL" => lines.as_chunks_mut::<2>().0.sort_unstable(),

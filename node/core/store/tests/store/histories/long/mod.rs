@@ -1,11 +1,15 @@
 //! Longer histories, drawn at random, in which no write is lost. So the oracle has no excuse: a region that has evicted
 //! nothing ends as one server does, and any other one serves the same or nothing.
 //!
+//! In some histories regions also forget early, or are removed. They only have to agree, and to serve nothing that has
+//! ended.
+//!
 //! The first region never evicts. The others do at any time, once the first one has their writes or as far as an eviction
 //! keeps those. Each step is done to a key of every type. A failing history is shrunk before it is shown.
 
 mod history;
 mod keys;
+mod oracle;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +19,12 @@ use node_store::{Claim, Feed, Forgetting, Intake, Store, StoreOptions};
 
 use self::{
     history::{History, Step},
-    keys::{KEYS, WIDE, served},
+    keys::{KEYS, LOOSE, WIDE, values},
+    oracle::Ended,
 };
 use crate::support::{
     at_ms,
-    nodes::{Link, WATCHED, ask, forget_early, links, node, run, send_all, settle, settle_and_ask, tend, try_to_evict},
+    nodes::{Link, WATCHED, ask, forget_early, links, node, run, send_all, settle, tend, try_to_evict},
     options, origin,
     parcel::Parcel,
     region,
@@ -37,6 +42,13 @@ struct Regions {
     evicted: Vec<BTreeSet<&'static str>>,
     /// What is on its way from one region to another.
     posted: BTreeMap<[usize; 2], Vec<Parcel>>,
+    /// What has arrived of that, from one present primary to another.
+    delivered: BTreeMap<[usize; 2], Vec<Parcel>>,
+    ended: Vec<Ended>,
+    /// Whether a region has been removed.
+    has_left: bool,
+    /// Whether a region has forgotten what a living one had not seen.
+    has_doubt: bool,
     /// A drain may then get what the failed primary has drained already.
     has_failed_over: bool,
     /// Whether the first region was full, or a key was evicted while its replacement was on its way there.
@@ -61,6 +73,10 @@ impl Regions {
             replicas: Vec::new(),
             evicted: vec![BTreeSet::new(); regions.into()],
             posted: BTreeMap::new(),
+            delivered: BTreeMap::new(),
+            ended: Vec::new(),
+            has_left: false,
+            has_doubt: false,
             has_failed_over: false,
             may_miss: false,
             late,
@@ -85,40 +101,51 @@ impl Regions {
         keys::write((at, &self.primaries[at]), &self.alone, key, commands, self.ms);
     }
 
+    /// Runs the write with an index on each key, and notes what it ends.
+    fn write_all(&mut self, number: u16, index: usize, at: usize) {
+        let look = |regions: &Self| [&regions.primaries[at], &regions.alone].map(|store| values(store, regions.ms));
+        let ([here, alone], bit) = (look(self), 1_u64 << (number % 64));
+        for (key, _, writes) in KEYS.into_iter().filter(|(key, _, it)| !self.is_spared(key, it[index])) {
+            self.write(at, key, &writes[index].replace('#', &number.to_string()).replace('^', &bit.to_string()));
+        }
+        let [left_here, left_alone] = look(self);
+        let unseen = alone.difference(&left_alone).filter(|(key, ..)| !self.has_left && !LOOSE.contains(key));
+        let ended = here.difference(&left_here).map(|value| (*value, true)).chain(unseen.map(|value| (*value, false)));
+        self.ended.extend(ended.map(|(value, was_served)| Ended { value, by: Some(at), was_served }));
+    }
+
     fn take(&mut self, number: u16, step: Step, [at, other]: [usize; 2]) {
         if !self.allows(step, [at, other]) {
             return;
         }
         WATCHED.iter().for_each(|_| println!("{step:?} {at} {other} at {}", self.ms));
         self.deliver(|link| match step {
-            Step::Write(_) | Step::EvictUnsent | Step::Tend | Step::Copy => false,
+            Step::Write(_) | Step::EvictUnsent | Step::Tend | Step::Copy | Step::Forget => false,
             Step::DeleteNeighbors | Step::EvictNeighbors | Step::Join | Step::JoinAndCopy => false,
-            Step::Send | Step::Post | Step::SendToFull | Step::SendSome => link == [at, other],
+            Step::Send | Step::Post | Step::Repeat | Step::SendToFull | Step::SendSome => link == [at, other],
             Step::Ask => link == [other, at],
             Step::Evict => link == [at, 0],
-            Step::Restart | Step::Reload | Step::FailOver | Step::HandOver => link.contains(&at),
+            Step::Restart | Step::Reload | Step::FailOver | Step::HandOver | Step::Leave => link.contains(&at),
             Step::Settle | Step::Stall | Step::Overflow => true,
         });
         let (stores, ms) = (&self.primaries, self.ms);
         let linked: Vec<_> = (0..stores.len()).filter(|it| Some(*it) != self.late).map(|it| &stores[it]).collect();
+        // A new key that is evicted before it is sent may be lost, as a string is.
+        let is_shared = |key: &str| run(&stores[0], &format!("EXISTS {key}"), ms) == [":1"];
         match step {
-            Step::Write(index) => {
-                for (key, _, writes) in KEYS.into_iter().filter(|(key, _, it)| !self.is_spared(key, it[index])) {
-                    self.write(at, key, &writes[index].replace('#', &number.to_string()));
-                }
-            }
+            Step::Write(index) => self.write_all(number, index, at),
             Step::Evict => {
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
                 let members = |store| BTreeSet::from_iter(run(store, "SMEMBERS wide", ms));
                 self.may_miss |= members(&self.alone).difference(&members(&stores[0])).count() >= WIDE;
-                self.evict(at, &KEYS.map(|(key, ..)| key));
+                // A primary with less data may write to a key that has ended. That makes a new one, which is not sent yet.
+                let keys = KEYS.iter().map(|(key, ..)| *key).filter(|key| !self.has_failed_over || is_shared(key));
+                self.evict(at, &keys.collect::<Vec<_>>());
             }
             // Without a frontier, a node cannot tell its changes from the rest.
             Step::EvictUnsent if stores[at].settings().frontier() <= self.joined => {}
             Step::EvictUnsent => {
                 let keeps = |write: &&str| !write.starts_with("DEL") && !write.starts_with("SET ");
-                // A new key that is evicted before it is sent may be lost, as a string is.
-                let is_shared = |key: &str| run(&stores[0], &format!("EXISTS {key}"), ms) == [":1"];
                 let keys = KEYS.iter().filter(|(key, _, writes)| writes.iter().all(keeps) && is_shared(key));
                 self.evict(at, &keys.map(|(key, ..)| *key).collect::<Vec<_>>());
             }
@@ -134,12 +161,30 @@ impl Regions {
                 Link { feed, intake, ..Link::new(&stores[at], &self.replicas[at], ms) }.flow(ms);
                 self.promote(at, number);
             }
-            Step::Send => Link::new(&stores[at], &stores[other], ms).flow(ms),
+            Step::Send => {
+                let (mut link, mut is_all) = (Link::new(&stores[at], &stores[other], ms), false);
+                while !is_all {
+                    let batch;
+                    (batch, is_all) = link.send(at_ms(ms), 64 * 1024);
+                    link.deliver(&batch, at_ms(ms), || {});
+                    self.delivered.entry([at, other]).or_default().extend(batch);
+                }
+                link.report(ms);
+            }
             Step::Post => {
                 let (batch, _) = Link::new(&stores[at], &stores[other], ms).send(at_ms(ms), usize::MAX);
                 self.posted.insert([at, other], batch);
             }
+            Step::Repeat => {
+                let batch = self.delivered.get(&[at, other]).map_or(&[][..], Vec::as_slice);
+                Link::new(&stores[at], &stores[other], ms).deliver(batch, at_ms(ms), || {});
+            }
+            Step::Forget => {
+                (self.has_doubt, self.may_miss) = (true, true);
+                forget_early(&stores[at], ms);
+            }
             Step::FailOver => {
+                self.ended.iter_mut().for_each(|ended| _ = ended.by.take_if(|by| *by == at));
                 Link::new(&stores[at], &stores[0], ms).flow(ms);
                 self.promote(at, number);
                 self.has_failed_over = true;
@@ -167,9 +212,15 @@ impl Regions {
                     }
                 }
             }
+            Step::Leave => {
+                (self.late, self.has_left, self.has_doubt, self.may_miss) = (Some(at), true, true, true);
+                self.ended.retain(|ended| ended.was_served);
+                self.delivered.retain(|link, _| !link.contains(&at));
+                self.set_member(at, false);
+            }
             Step::Join => _ = self.join(),
             Step::JoinAndCopy => {
-                if let Some(late) = self.join() {
+                if let Some(late) = self.join().filter(|_| !self.has_left) {
                     send_all(&self.primaries[at], &self.primaries[late], ms);
                 }
             }
@@ -196,20 +247,28 @@ impl Regions {
     /// Makes the late region a member, and returns its index.
     fn join(&mut self) -> Option<usize> {
         let late = self.late.take()?;
-        let id = self.primaries[late].origin().region();
-        for store in self.primaries.iter().chain(&self.replicas).filter(|store| store.origin().region() != id) {
-            store.update_matrix(|matrix| matrix.set_member(id, true));
-        }
+        self.set_member(late, true);
         self.joined = at_ms(self.ms).wall.after(Forgetting::DEFAULT.after);
         self.evicted[late].extend(KEYS.iter().map(|(key, ..)| key).filter(|_| late > 0));
         Some(late)
     }
 
+    fn set_member(&self, at: usize, is_member: bool) {
+        let speaker = self.primaries[at].origin();
+        let (id, birth) = (speaker.region(), self.primaries[at].matrix().birth(speaker));
+        for store in self.primaries.iter().chain(&self.replicas).filter(|store| store.origin().region() != id) {
+            store.update_matrix(|matrix| matrix.set_member(id, is_member));
+            if self.has_left {
+                store.update_matrix(|matrix| matrix.announce(speaker, birth, &Claim::all()));
+            }
+        }
+    }
+
     /// Returns whether a step can do without the links of a late region.
     fn allows(&self, step: Step, places @ [at, _]: [usize; 2]) -> bool {
         self.late.is_none_or(|late| match step {
-            Step::Write(index) => index == 0,
-            Step::Overflow => false,
+            Step::Write(index) => index == 0 || self.has_left,
+            Step::Overflow | Step::Leave => false,
             Step::JoinAndCopy => late != at,
             _ if step.drops() => late != at && late != 0,
             _ => step.regions() < 2 || !places.contains(&late),
@@ -227,6 +286,7 @@ impl Regions {
     fn deliver(&mut self, is_due: impl Fn([usize; 2]) -> bool) {
         for ([from, to], batch) in self.posted.extract_if(.., |link, _| is_due(*link)) {
             Link::new(&self.primaries[from], &self.primaries[to], self.ms).deliver(&batch, at_ms(self.ms), || {});
+            self.delivered.entry([from, to]).or_default().extend(batch);
         }
     }
 
@@ -243,45 +303,24 @@ impl Regions {
 
     fn new_replica(&self, at: usize) -> Store {
         let primary = self.primaries[at].origin();
-        let replica = new_node(Origin::new(primary.region(), Incarnation::UNBORN), self.members, self.late);
-        replica.follow(primary, Time::ZERO);
+        let unknown = self.late.filter(|_| !self.has_left);
+        let replica = new_node(Origin::new(primary.region(), Incarnation::UNBORN), self.members, unknown);
+        if let Some(removed) = self.late.filter(|late| self.has_left && *late != at) {
+            replica.update_matrix(|matrix| matrix.set_member(region(removed as u8 + 1), false));
+        }
+        replica.follow(primary, self.primaries[at].matrix().birth(primary));
         replica
     }
 
     fn promote(&mut self, at: usize, incarnation: u16) {
         let (heir, birth) = (origin(at as u8 + 1, incarnation), at_ms(self.ms + 1).wall);
+        self.delivered.retain(|link, _| !link.contains(&at));
         self.replicas[at].begin_incarnation(heir, birth, birth);
         std::mem::swap(&mut self.primaries[at], &mut self.replicas[at]);
         self.replicas[at] = self.new_replica(at);
         for other in self.primaries.iter().filter(|other| other.origin() != heir) {
             other.update_matrix(|matrix| matrix.announce(heir, birth, &Claim::all()));
         }
-    }
-
-    /// Returns a key of which the first region does not serve the members that it always has on one server.
-    fn missing_key(&self) -> Option<&'static str> {
-        let count = |line| run(&self.primaries[0], line, self.ms)[0][1..].parse::<usize>().unwrap();
-        let least = [("large", "HEXISTS large padding", 1), ("wide", "SCARD wide", WIDE - 1)];
-        least.into_iter().find(|(_, line, least)| !self.may_miss && count(line) < *least).map(|(key, ..)| key)
-    }
-
-    /// Lets all links work. Returns the keys that some node serves wrongly then, each with what is served.
-    fn wrong_keys(mut self) -> Vec<(&'static str, String)> {
-        WATCHED.iter().for_each(|_| println!("the end"));
-        self.deliver(|_| true);
-        self.take(0, Step::Join, [0; 2]);
-        self.ms = settle_and_ask(&Vec::from_iter(&self.primaries), self.ms);
-        (0..self.primaries.len()).for_each(|at| self.copy(at));
-        let judge = |(key, read, _): (&'static str, &str, _)| {
-            let expected = served(&self.alone, key, read, self.ms);
-            let nodes = self.primaries.iter().chain(&self.replicas);
-            let all: Vec<_> = nodes.map(|store| served(store, key, read, self.ms)).collect();
-            let mut judged = all.iter().zip(self.evicted.iter().cycle());
-            let is_right =
-                judged.all(|(served, evicted)| *served == expected || evicted.contains(key) && served.is_empty());
-            (!is_right).then(|| (key, format!("{all:?} for {expected:?}")))
-        };
-        KEYS.into_iter().filter_map(judge).collect()
     }
 }
 
@@ -304,6 +343,9 @@ fn wrong_keys(history: &History) -> Vec<(&'static str, String)> {
         regions.take(number, step, places);
         if let Some(key) = regions.missing_key() {
             return vec![(key, "readers of the first region miss members".to_owned())];
+        }
+        if let Some((key, _, value)) = regions.risen_value() {
+            return vec![(key, format!("{value} is back in the region that has ended it"))];
         }
     }
     regions.wrong_keys()
