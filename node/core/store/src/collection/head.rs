@@ -305,6 +305,12 @@ impl Head {
             | bit(BASE, self.base != Stamp::ZERO)
     }
 
+    /// Returns whether a whole copy has this very head.
+    #[inline]
+    pub(super) fn is_sent_as_stored(&self) -> bool {
+        self.fields() & (LOCAL | LACKS | LOST | DROPPED) == 0 && !self.awaits_creation()
+    }
+
     /// Appends the head, relative to the stamp of its entry or its item.
     pub(super) fn write(&self, out: &mut Vec<u8>, greatest: Stamp) {
         let (fields, stamps, mut base) = (self.fields(), self.stamps(), greatest);

@@ -94,7 +94,7 @@ impl<'a> Member<'a> {
     /// Returns the least stamp that the member keeps.
     #[inline]
     pub(super) fn oldest(self) -> Stamp {
-        if self.tally.is_empty() { self.stamp } else { Tally::of(Some(self)).oldest(self.stamp) }
+        if self.tally.is_empty() { self.stamp } else { Tally::oldest(self) }
     }
 }
 

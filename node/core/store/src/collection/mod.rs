@@ -414,11 +414,20 @@ impl<'a> Stored<'a> {
         self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
     }
 
+    /// Returns the head of a small collection, as it is written.
+    fn head_bytes(&self) -> &'a [u8] {
+        &self.value[HEAD_AT..][..self.head_length()]
+    }
+
+    #[inline(always)]
+    fn head_length(&self) -> usize {
+        u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]).into()
+    }
+
     /// Returns the leaf of a small collection.
     #[inline]
     fn leaf(&self) -> Leaf<'a> {
-        let length = u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]);
         let end = self.value.len() - if self.value[0] & EXPIRING == 0 { 0 } else { Expiries::SIZE };
-        Leaf(&self.value[HEAD_AT + usize::from(length)..end])
+        Leaf(&self.value[HEAD_AT + self.head_length()..end])
     }
 }

@@ -9,7 +9,7 @@
 //! ```
 //! The extent is 16 more if the sender has forgotten nothing early in the slot. Nodes before 0.4.0 may add 8.
 
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 use clock::{Stamp, Time};
 
@@ -285,6 +285,12 @@ impl Wanted {
         }
     }
 
+    /// Returns whether any write to a member is wanted.
+    #[inline]
+    fn has_any(&self, member: Member<'_>) -> bool {
+        if matches!(self, Self::News(_)) { member.has_write(|write| self.has(write)) } else { self.has(member.stamp) }
+    }
+
     /// Returns the time and the length of the log before which no wanted member of this collection was changed.
     fn start(&self, head: &Head) -> (Time, u64) {
         match self {
@@ -328,8 +334,8 @@ pub(crate) struct Cut<'a> {
 
 /// The members that a cut has taken.
 #[derive(Default)]
-struct Taken {
-    leaf: Vec<u8>,
+struct Taken<'a> {
+    leaf: Cow<'a, [u8]>,
     live: usize,
     all: usize,
     /// Where the next piece begins.
@@ -370,12 +376,27 @@ impl Cut<'_> {
             put_number(out, (self.arrived)().ntp64());
             put_number(out, self.regions);
         }
+        let has_creation = is_copy && taken.next.is_none() || is_creation && !is_all;
+        if is_copy && self.is_current && stored.large.is_none() && head.is_sent_as_stored() {
+            out.extend_from_slice(stored.head_bytes());
+        } else {
+            self.sent_head(head, is_all, has_creation).write(out, stored.greatest);
+        }
+        out.extend_from_slice(&taken.leaf);
+        taken.next.map(|next| (next, is_all))
+    }
+
+    /// Returns what the consumer is told of a head. The piece `is_all` if it is not limited to changes, and
+    /// `has_creation` if it completes one.
+    #[inline]
+    fn sent_head(&self, head: &Head, is_all: bool, has_creation: bool) -> Head {
+        let (is_copy, is_remainder) = (is_all && self.is_whole, self.is_whole && head.dropped > Time::ZERO);
         let is_recent = matches!(self.wanted, Wanted::Recent { .. });
         let untold = head.lacks.iter().filter(|it| !(self.speaks_for)(*it) && (self.is_lost)(*it)).map(|it| it.time);
         let gone = match is_all {
             true if self.is_whole || self.is_concerned => head.gone,
             // The consumer may still hold the expiry of a predecessor that was forgotten here.
-            false if is_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
+            false if has_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
             _ => Stamp::ZERO,
         };
         // The writes that a remainder leaves out still have to reach the consumer.
@@ -387,7 +408,7 @@ impl Cut<'_> {
             top: head.top,
             cleared: head.cleared,
             gone,
-            born: if is_copy && taken.next.is_none() || is_creation && !is_all { born } else { Stamp::ZERO },
+            born: if has_creation { born } else { Stamp::ZERO },
             named: head.named,
             expiry_stamp: head.expiry_stamp,
             extended: head.extended,
@@ -410,9 +431,7 @@ impl Cut<'_> {
             (sent.expiry_stamp, sent.kept) = (sent.expiry_since(), None);
             sent.end_dropped();
         }
-        sent.write(out, stored.greatest);
-        out.extend_from_slice(&taken.leaf);
-        taken.next.map(|next| (next, is_all))
+        sent
     }
 
     /// Returns whether a member belongs to a change that is partly missing here, and that another feed will bring. The
@@ -422,22 +441,27 @@ impl Cut<'_> {
         head.lacks.covers(member.stamp) && !member.has_write(self.speaks_for)
     }
 
-    fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
-        let (mut taken, mut looks) = (Taken { leaf: Vec::with_capacity(USUAL_BYTES), ..Taken::default() }, 0);
+    fn take<'s>(&self, stored: Stored<'s>, head: &Head, wanted: &Wanted) -> Taken<'s> {
+        if matches!(wanted, Wanted::Whole) && self.is_whole && self.is_current && stored.large.is_none() {
+            let (leaf, live) = (stored.leaf().0, stored.view().len());
+            let all = live + stored.removed();
+            return Taken { leaf: if all > 0 { leaf.into() } else { Cow::default() }, live, all, next: None };
+        }
+        let (mut leaf, mut taken, mut looks) = (Vec::with_capacity(USUAL_BYTES), Taken::default(), 0);
         let take = |members: Unpacking<'_>| {
-            let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
+            let is_wanted = |member: &Member<'_>| (looks += 1, wanted.has_any(*member)).1;
             for member in members.filter(is_wanted).filter(|member| self.is_whole || !self.is_fragment(head, *member)) {
                 let is_for_older = !self.is_current && !member.tally.is_empty();
                 match is_for_older.then(|| Tally::of(Some(member)).without_taken(stored.shape())).flatten() {
-                    Some(written) => leaf::append(&mut taken.leaf, &written.member(&member.name)),
-                    None => leaf::append(&mut taken.leaf, &member),
+                    Some(written) => leaf::append(&mut leaf, &written.member(&member.name)),
+                    None => leaf::append(&mut leaf, &member),
                 }
                 (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
             }
-            taken.all < PIECE_MEMBERS && taken.leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
+            taken.all < PIECE_MEMBERS && leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
         };
         let next = stored.view().changes(self.from, wanted.start(head), take);
-        Taken { next, ..taken }
+        Taken { leaf: leaf.into(), next, ..taken }
     }
 }
 

@@ -101,6 +101,12 @@ impl<'a> Share<'a> {
         self.rest().map(|(_, first)| first).into_iter().chain(self.untouched().map(|cell| cell.first))
     }
 
+    /// Returns the least stamp that the share keeps, beside its name.
+    #[inline]
+    pub(super) fn oldest(&self) -> Stamp {
+        self.cells.starts().next().unwrap_or(self.last)
+    }
+
     /// Returns whether any state is taken.
     pub(super) const fn is_touched(&self) -> bool {
         self.taken.is_some()

@@ -16,6 +16,8 @@
 //!       | 4 and a stamp for a bound | 5 and a stamp for a value that was dropped
 //! ```
 
+use std::iter;
+
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
@@ -83,23 +85,52 @@ impl Written {
 impl<'a> Tally<'a> {
     /// Returns the tally of a valid member.
     pub(super) fn of(member: Option<Member<'a>>) -> Self {
-        member.map_or_else(Self::default, |member| Self::read(member).expect("only valid tallies are kept"))
+        let Some((mut tally, shares)) = member.map(Self::split) else { return Self::default() };
+        for share in shares {
+            if tally.shares.is_empty() {
+                tally.shares = Vec::with_capacity(USUAL_SHARES);
+            }
+            tally.shares.push(share);
+        }
+        tally
     }
 
     /// Returns whether the tally of a member from another node is well-formed.
     pub(super) fn is_valid(member: Member<'a>) -> bool {
-        Self::read(member).as_ref().is_some_and(|tally| {
-            let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
-            is_sorted && tally.latest() == Some(member.stamp) && tally.reset() <= Some(member.stamp)
-        })
+        let Some((front, mut shares)) = Self::read_front(member) else { return false };
+        let (mut latest, mut before) = (front.latest(), None);
+        while !shares.0.is_empty() {
+            match Share::read(&mut shares, member.stamp) {
+                Some(share) if before < Some(share.first) => {
+                    (latest, before) = (latest.max(Some(share.last)), Some(share.first))
+                }
+                _ => return false,
+            }
+        }
+        latest == Some(member.stamp) && front.reset() <= latest
     }
 
-    fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
+    /// Returns the tally of a valid member without its shares, and those. Most questions need no list of them.
+    #[inline(always)]
+    fn split(member: Member<'a>) -> (Self, impl Iterator<Item = Share<'a>>) {
+        let (front, mut shares) = Self::read_front(member).expect("only valid tallies are kept");
+        (
+            front,
+            iter::from_fn(
+                #[inline(always)]
+                move || Share::read(&mut shares, member.stamp),
+            ),
+        )
+    }
+
+    /// Reads all but the shares, and returns their bytes.
+    #[inline(always)]
+    fn read_front(Member { value, stamp, tally, .. }: Member<'a>) -> Option<(Self, Reader<'a>)> {
         let bytes = &mut Reader(tally);
         let ending = Ending::read(bytes, stamp)?;
         let Some(form) = bytes.byte() else {
             let is_valid = ending.is_none() || value.is_some() && ending::only_expiry(tally) == tally;
-            return is_valid.then_some(Self { base: Some(Base::new(stamp, value)), shares: vec![], ending });
+            return is_valid.then_some((Self { base: Some(Base::new(stamp, value)), shares: vec![], ending }, *bytes));
         };
         let base = match form {
             0 => None,
@@ -109,11 +140,7 @@ impl<'a> Tally<'a> {
             4 | 5 => Some(Base { stamp: bytes.stamp(stamp)?, value: (form == 5).then_some(b""), is_stand_in: true }),
             _ => return None,
         };
-        let mut shares = Vec::with_capacity(USUAL_SHARES);
-        while !bytes.0.is_empty() {
-            shares.push(Share::read(bytes, stamp)?);
-        }
-        Some(Self { base, shares, ending })
+        Some((Self { base, shares: vec![], ending }, *bytes))
     }
 
     /// Returns the member with this tally; `None` if nothing is left of it.
@@ -169,10 +196,12 @@ impl<'a> Tally<'a> {
         self.shares.len() > SHARES_MAX
     }
 
-    /// Returns the least stamp that the tally of a member with this stamp keeps, also in taken cells and in its expiry.
-    pub(super) fn oldest(&self, member: Stamp) -> Stamp {
-        let cells = self.shares.iter().filter_map(|share| share.cells.starts().next());
-        cells.chain(self.ending.map(|ending| ending.life)).fold(self.writes().fold(member, Stamp::min), Stamp::min)
+    /// Returns the least stamp that the tally of a member keeps, also in taken cells and in its expiry.
+    pub(super) fn oldest(member: Member<'a>) -> Stamp {
+        let (front, shares) = Self::split(member);
+        let life = front.ending.map_or(member.stamp, |ending| ending.life);
+        let oldest = front.base.filter(|base| !base.is_bound()).map_or(life, |base| life.min(base.stamp));
+        shares.fold(oldest, |oldest, share| oldest.min(share.oldest()))
     }
 
     /// Returns the greatest of the [writes](Self::writes).
@@ -185,18 +214,19 @@ impl<'a> Tally<'a> {
     /// Returns the latest increments of a member since an earlier state, if nothing else has happened to it and all of
     /// it is later than `floor`. Joining the two states then gives the later one.
     pub(super) fn growth(earlier: Member<'a>, member: Member<'a>, floor: Stamp) -> Option<SmallVec<[Stamp; 2]>> {
-        let (before, after, mut writes) = (Self::of(Some(earlier)), Self::of(Some(member)), SmallVec::new());
-        let is_plain = before.ending.is_none() && after.ending.is_none() && !after.is_overfull();
-        let is_alike = before.base == after.base && before.shares.len() == after.shares.len();
-        (is_plain && is_alike && after.oldest(member.stamp) > floor).then_some(())?;
-        for (former, share) in before.shares.iter().zip(&after.shares) {
+        let ((before, mut formers), (after, shares)) = (Self::split(earlier), Self::split(member));
+        let is_plain = before.ending.is_none() && after.ending.is_none() && before.base == after.base;
+        (is_plain && after.base.is_none_or(|base| base.is_bound() || base.stamp > floor)).then_some(())?;
+        let mut writes = SmallVec::new();
+        for (index, share) in shares.enumerate() {
+            let former = formers.next().filter(|_| index < SHARES_MAX && share.oldest() > floor)?;
             if share.first == former.first && share.last > former.last && !share.is_touched() && !former.is_touched() {
                 writes.push(share.last);
             } else if share != former {
                 return None;
             }
         }
-        (!writes.is_empty()).then_some(writes)
+        (!writes.is_empty() && formers.next().is_none()).then_some(writes)
     }
 
     /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
