@@ -211,9 +211,8 @@ impl Collection {
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
         // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
         let lacks_more = || {
-            let is_older = |member: Member<'_>| member.oldest().time <= head.dropped;
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
-            is_level && (has_expiry || self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older))
+            is_level && (has_expiry || self.has_older_terms_than(piece))
         };
         // Agreement: a fold clears what the remainder leaves out, but does not end it.
         let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
@@ -233,6 +232,15 @@ impl Collection {
                 Extent::Unsure => true,
                 _ => false,
             };
+    }
+
+    /// Returns whether this remainder keeps more from before its time than a piece of the same remainder.
+    fn has_older_terms_than(&self, piece: &Content<'_>) -> bool {
+        let dropped = self.head.dropped;
+        let has_older = |member: Option<Member<'_>>| Tally::of(member).terms().any(|term| term.time <= dropped);
+        let has_more = |sent: Member<'_>| has_older(self.members.view().member(&sent.name)) && !has_older(Some(sent));
+        self.members.has_any_until(dropped)
+            && (piece.leaf.members().all(|sent| sent.oldest().time > dropped) || piece.leaf.members().any(has_more))
     }
 
     /// Returns whether another region may serve a remainder that this node has not answered with its copy. The source has

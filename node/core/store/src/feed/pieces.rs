@@ -166,7 +166,9 @@ impl Context<'_> {
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
         let is_unvouched =
             || (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from) && stripe.arrived(slot) == Time::ZERO;
-        let bytes = if is_whole || is_unvouched() { self.emit_seen(stripe, slot, emit) } else { 0 };
+        // Agreement: a region returns, and the log names changes that were evicted behind the frontier.
+        let is_lost = from <= held.head.lost && held.head.is_partial();
+        let bytes = if is_whole || is_lost || is_unvouched() { self.emit_seen(stripe, slot, emit) } else { 0 };
         let wanted = if is_whole { Wanted::Whole } else { Wanted::Recent { from, touched } };
         bytes + self.emit_held(stripe, slot, held, (wanted, Standing::Unknown), emit)
     }

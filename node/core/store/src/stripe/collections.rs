@@ -328,7 +328,8 @@ impl Stripe {
         }
         let stamp = collection.head.greatest();
         let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time || kind == Kind::Tombstone);
-        if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {
+        let is_completing = || collection.head.copied.is_some() && self.collections.copying.contains_key(&at);
+        if collection.members.removed() > 0 && !is_completing() && !mem::replace(&mut collection.head.is_queued, true) {
             self.collections.untidy.push_back((at, lapsed.unwrap_or_default().max(stamp.time)));
         }
         let number = collection

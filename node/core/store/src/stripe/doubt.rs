@@ -3,7 +3,7 @@
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Source, Stripe};
+use super::{Source, Stripe, WholeEnd};
 use crate::{
     progress::{Forgotten, Matrix, Seen, all_of},
     records::bit,
@@ -56,14 +56,20 @@ impl Stripe {
 
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
     /// concerned, and as far as those of this region are.
-    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, source: Source, matrix: &Matrix) -> [Seen; 2] {
+    pub(super) fn seen_against(
+        &self,
+        slot: Slot,
+        forgotten: &Forgotten,
+        end: WholeEnd<'_>,
+        matrix: &Matrix,
+    ) -> [Seen; 2] {
         let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
         let own_region = all_of(own.region());
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
-        } else if let Some(returned) = self.returned_until(slot, matrix).filter(|_| source == Source::Region) {
-            seen = seen.with(|origin, time| Some(if origin == own_region { returned } else { time }));
+        } else if let Some(gap) = self.own_gap(slot, end).filter(|_| seen.at(own_region) < self.hlc.last()) {
+            seen = seen.with(|origin, time| Some(if origin == own_region { gap } else { time }));
         }
         for (origin, time) in
             forgotten.latest.iter().filter(|&(origin, time)| self.was_under_base(slot, Stamp { time, origin }))
@@ -83,14 +89,14 @@ impl Stripe {
         [seen, for_own]
     }
 
-    /// Returns up to when a slot has all writes of this region, if other regions have yet to return what it may lack.
+    /// Returns the time after which another region has had more of this region's writes to a slot than this node.
     ///
-    /// Finality: a primary with less data hands over before it hears another region. Its watermark has a gap.
-    fn returned_until(&self, slot: Slot, matrix: &Matrix) -> Option<Time> {
-        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
-        let heard = listed.iter().filter(|(of, _)| of.region() != own.region()).map(|(_, time)| time).max()?;
-        let informed = listed.iter().filter(|(of, _)| of.region() == own.region() && matrix.birth(*of) < heard);
-        informed.map(|(_, time)| time).max().filter(|_| heard <= matrix.birth(own))
+    /// Finality: a primary with less data hands over before it hears another region, so its watermark has a gap.
+    fn own_gap(&self, slot: Slot, WholeEnd { source, seen, .. }: WholeEnd<'_>) -> Option<Time> {
+        let (here, own) = (self.seen.of(slot), self.hlc.origin());
+        let former = here.iter().filter(|&(of, time)| of.region() == own.region() && of != own && time > here.base());
+        let behind = former.filter(|&(of, time)| time < seen.at(of) && seen.base() < seen.at(of));
+        behind.map(|(_, time)| time).min().filter(|_| source == Source::Region && !self.is_welcoming())
     }
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.

@@ -50,8 +50,14 @@ impl Stripe {
         let (mut greatest, mut is_more_due, mut traces) = (Stamp::ZERO, false, Vec::new());
         let of_key = (!is_due).then(|| Trace::of_key(key));
         let keeps_floor = self.settings.is_sabotaged(Sabotage::NoGone);
+        let is_copying = self.collections.copying.contains_key(&at);
         self.is_quiet = true;
         self.change_collection(at, key, |collection| {
+            if is_copying && collection.head.copied.is_some() {
+                // Finality: the last piece may lower the floor to that of its source. It queues the key again.
+                return collection.head.is_queued = false;
+            }
+            collection.head.copied = None;
             let (gone, mut trace) =
                 (collection.head.gone, |name: &[u8]| traces.extend(of_key.map(|it| it.of_member(name))));
             (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD, &mut trace);

@@ -140,7 +140,7 @@ impl Stripe {
             let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
-        let [has, has_for_own] = self.seen_against(slot, &forgotten, source, matrix);
+        let [has, has_for_own] = self.seen_against(slot, &forgotten, end, matrix);
         let untraced = |told: &Told| {
             let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
             parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))

@@ -1,14 +1,12 @@
 //! Members that are held here. The source may have removed them, and forgotten that.
 
-use std::cmp::Ordering;
-
 use clock::{Stamp, Time};
 
 use super::{Merged, Verdict, Witness};
 use crate::{
     collection::{
         Collection, ending,
-        head::{Head, just_under, last_at},
+        head::{Head, last_at},
         leaf::Member,
         order::{Place, Shape},
         piece::{Content, Extent},
@@ -94,6 +92,15 @@ impl Collection {
         latest
     }
 
+    /// Returns whether all members go that a whole copy lacks, whatever its floor is. A replica does not ask why.
+    fn mirrors(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+        let (head, sent) = (&self.head, &piece.head);
+        let has_folded_first = head.base > sent.base && head.born >= sent.named;
+        // Each increment of a counter comes as a whole copy.
+        let is_increment = piece.shape == Shape::Counter && head.born == sent.named && !head.is_lacking();
+        witness.is_copy() && !is_increment && !has_folded_first
+    }
+
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
     fn drop_missing(
         &mut self,
@@ -103,14 +110,7 @@ impl Collection {
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
-        // Finality: a delete is forgotten, a newcomer brings the key without that floor, and a replica still holds the
-        // former collection.
-        let former = match self.head.born.cmp(&piece.head.named) {
-            Ordering::Less if witness.is_copy() => just_under(piece.head.named),
-            Ordering::Greater if witness.is_copy() && self.head.born != self.head.base => self.head.latest.greatest(),
-            _ => Stamp::ZERO,
-        };
-        let gone = piece.head.gone.max(former);
+        let gone = piece.head.gone.max(if self.mirrors(piece, witness) { self.head.written() } else { Stamp::ZERO });
         if !self.may_have_removed(gone) {
             return;
         }
@@ -151,7 +151,7 @@ impl Collection {
             }
             if let Some(removed) = removed {
                 // A write stays: what the original has only dropped must be able to come back.
-                let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
+                let is_dropped = witness.is_copy() && (removed.time <= piece.head.dropped || removed > piece.head.gone);
                 if is_dropped {
                     tally.clear(removed)
                 } else {

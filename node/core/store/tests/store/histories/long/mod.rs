@@ -308,7 +308,7 @@ impl Regions {
         if let Some(removed) = self.late.filter(|late| self.has_left && *late != at) {
             replica.update_matrix(|matrix| matrix.set_member(region(removed as u8 + 1), false));
         }
-        replica.follow(primary, self.primaries[at].matrix().birth(primary));
+        replica.follow(primary, Time::ZERO);
         replica
     }
 
