@@ -276,3 +276,15 @@ const _: () = assert!(GREETING_BYTES_MAX < FRAME_BYTES_MAX && SMALL_FRAME_BYTES_
 const _: () = assert!(COMPRESS_BYTES_MAX < FRAME_BYTES_MAX);
 const _: () = assert!(HOLD_RECHECK.as_millis() < HOLD_NOTICE.as_millis());
 const _: () = assert!(HOLD_NOTICE.as_millis() < HOLD_QUIET.as_millis());
+
+/// The lag from which a region that has forgotten early yields to the others: more than a failover causes.
+pub const YIELD_FROM_LAG: Duration = Duration::from_secs(5);
+
+/// How long it waits for regions that are not connected: more than the usual pause between two dials.
+pub const YIELD_FOR_DIAL: Duration = Duration::from_secs(6);
+
+/// How long it waits after any greeting. A relay begins after two round trips.
+pub const YIELD_FOR_RELAY: Duration = Duration::from_secs(1);
+
+/// How long it waits for regions that are still catching up. Policy: it sends, and keys may be in doubt.
+pub const YIELD_MAX: Duration = Duration::from_secs(600);

@@ -64,6 +64,7 @@ fn hello(origin: Origin, epoch: u64) -> Vec<u8> {
         complete: false,
         frame_bytes_max: FRAME_BYTES_MAX,
         patience: Duration::ZERO,
+        has_traces: false,
     };
     hello.put(&mut out);
     out

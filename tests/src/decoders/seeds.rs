@@ -142,6 +142,7 @@ fn hello() -> Vec<u8> {
         complete: true,
         frame_bytes_max: 1 << 16,
         patience: Duration::ZERO,
+        has_traces: false,
     };
     framed(|out| hello.put(out))
 }

@@ -200,6 +200,7 @@ mod tests {
             complete: true,
             frame_bytes_max: FRAME_BYTES_MAX,
             patience: std::time::Duration::ZERO,
+            has_traces: false,
         }
     }
 

@@ -16,6 +16,7 @@ use node_protocol::slot::SlotSet;
 use node_store::{Claim, Seen, Store};
 
 use crate::{
+    limits::YIELD_FROM_LAG,
     link::{
         LinkId, RefillOptions, Wish,
         admission::Admission,
@@ -205,9 +206,21 @@ impl<E> Links<E> {
         let displaced = former.into_iter().chain(over).collect();
         let (slots, owned) = (&hello.claim.slots, store.owned());
         self.refill.set_owed(store.owed_and_owned());
+        self.give_precedence(store, hello, now);
         let wish = self.refill.greeted(id, hello.complete, slots, owned.as_deref(), now.monotonic);
         self.wishes_changed = true;
         Ok(Welcomed { id, wish, displaced })
+    }
+
+    /// Lets a sender yield after a long cut, if either end has forgotten early.
+    fn give_precedence(&mut self, store: &Store, hello: &Hello, now: Now) {
+        let lags = |region| now.wall.since(store.seen_of_unheard(region, Time::ZERO)) > YIELD_FROM_LAG;
+        let would_relay_doubt = store.settings().has_traces()
+            && store.counters().evicted > 0
+            && self.peers.keys().any(|other| !lags(*other));
+        if (hello.has_traces || would_relay_doubt) && lags(hello.region()) {
+            self.refill.put_last(hello.region(), would_relay_doubt, now.monotonic);
+        }
     }
 
     /// Sets the slots for which the sender of a stream speaks.
@@ -221,7 +234,7 @@ impl<E> Links<E> {
         let was_through = self.refill.is_through();
         self.refill.set_owed(store.owed_and_owned());
         self.refill.watermark(id, store.owned().as_deref());
-        self.wishes_changed |= was_through != self.refill.is_through();
+        self.wishes_changed |= was_through != self.refill.is_through() || self.refill.has_yielding();
         let paid = self.refill.paid(self.peers.keys().copied());
         if !paid.is_empty() {
             store.set_owed(&paid, &SlotSet::new());
@@ -273,11 +286,11 @@ impl<E> Links<E> {
         self.refill.heard(at);
     }
 
-    /// Returns the regions from which nothing arrives.
+    /// Returns the regions from which no writes arrive.
     pub fn deaf(&self, now: Now) -> BTreeSet<RegionId> {
         self.peers
             .iter()
-            .filter(|(_, peer)| peer.hearing.is_deaf(now, self.heartbeat))
+            .filter(|(region, peer)| peer.hearing.is_deaf(now, self.heartbeat) || self.refill.yields(**region))
             .map(|(region, _)| *region)
             .collect()
     }
@@ -331,7 +344,7 @@ mod tests {
 
     use super::{Links, LinksEvent};
     use crate::{
-        limits::{DEAF_AFTER, FRAME_BYTES_MAX, PROTOCOL_VERSION},
+        limits::{DEAF_AFTER, FRAME_BYTES_MAX, PROTOCOL_VERSION, YIELD_FOR_DIAL},
         link::{LinkId, RefillOptions, Wish},
         stream::{Hello, Refusal, Vouched},
     };
@@ -366,6 +379,7 @@ mod tests {
             complete: true,
             frame_bytes_max: FRAME_BYTES_MAX,
             patience: Duration::ZERO,
+            has_traces: false,
         }
     }
 
@@ -510,6 +524,34 @@ mod tests {
             let (lag, age_of_next_write) = lag_after(until, sent, asked);
             assert_eq!(lag, age_of_next_write);
         }
+    }
+
+    /// Returns a store that has seen both peers until a minute ago.
+    fn after_a_cut() -> (Store, Links<&'static str>) {
+        let (store, cut) = (store(), now(Duration::ZERO).wall.before(Duration::from_secs(60)));
+        [2, 3].into_iter().for_each(|id| store.lock(0).advance_seen(&SlotRange::ALL, hello(id, 1, 1).origin, cut));
+        let links = links(&store);
+        (store, links)
+    }
+
+    #[test]
+    fn region_with_traces_is_relayed_until_the_other_one_has_caught_up() {
+        let (store, mut links) = after_a_cut();
+        let (small, wish, _) = admit(&mut links, &store, &Hello { has_traces: true, ..hello(2, 1, 1) }, "small");
+        assert_eq!((wish, links.deaf(now(Duration::ZERO))), (Wish::Later, BTreeSet::from([region(2)])));
+        let (large, wish, _) = admit(&mut links, &store, &hello(3, 1, 1), "large");
+        assert_eq!((wish, links.poll_wish(&store, small, now(2 * YIELD_FOR_DIAL))), (Wish::Resume, None));
+        links.watermark(&store, large);
+        assert_eq!(links.poll_wish(&store, small, now(2 * YIELD_FOR_DIAL)), Some(Wish::Resume));
+    }
+
+    #[test]
+    fn region_with_traces_waits_only_seconds_for_a_dead_one() {
+        let (store, mut links) = after_a_cut();
+        let (small, ..) = admit(&mut links, &store, &Hello { has_traces: true, ..hello(2, 1, 1) }, "small");
+        assert_eq!(links.wish_timeout(), Some(YIELD_FOR_DIAL));
+        let wishes = [YIELD_FOR_DIAL / 2, YIELD_FOR_DIAL].map(|at| links.poll_wish(&store, small, now(at)));
+        assert_eq!(wishes, [None, Some(Wish::Resume)]);
     }
 
     #[test]

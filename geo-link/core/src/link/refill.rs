@@ -45,7 +45,7 @@ use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_protocol::slot::SlotSet;
 use node_store::Store;
 
-use super::{LinkId, owed::Owed};
+use super::{LinkId, owed::Owed, precedence::Precedence};
 use crate::stream::Want;
 
 /// How a region refills.
@@ -106,6 +106,7 @@ pub(crate) struct Refill {
     /// When a region was last chosen, in monotonic time.
     chosen: Duration,
     owed: Owed,
+    precedence: Precedence,
     /// Whether streams that are not connected keep the store from being complete.
     awaits_all: bool,
     /// Whether some region has sent all that it had of the wanted slots.
@@ -136,6 +137,8 @@ struct LinkStream {
     brings: SlotSet,
     /// A watermark has arrived on it.
     is_settled: bool,
+    /// It was told to send, and no watermark has arrived since.
+    is_catching_up: bool,
     /// Its records lie too far ahead of the local clock to be applied.
     is_held: bool,
 }
@@ -201,6 +204,7 @@ impl Refill {
             first_greeting: None,
             chosen: Duration::ZERO,
             owed: Owed::default(),
+            precedence: Precedence::default(),
             awaits_all: false,
             has_source: false,
             is_withheld: false,
@@ -286,11 +290,44 @@ impl Refill {
         }
         self.first_greeting.get_or_insert(now);
         let (slots, brings) = (slots.clone(), SlotSet::new());
-        let stream =
-            LinkStream { id, slots, is_complete, wish: Wish::Later, brings, is_settled: false, is_held: false };
+        let stream = LinkStream {
+            id,
+            slots,
+            is_complete,
+            wish: Wish::Later,
+            brings,
+            is_settled: false,
+            is_catching_up: false,
+            is_held: false,
+        };
         self.streams.insert(id.origin, stream);
+        if self.has_yielding() {
+            self.precedence.greeted(self.candidates(wanted).len() >= self.peers, now);
+        }
         self.choose(wanted, now);
         self.wish(id)
+    }
+
+    /// Lets a region that is about to be [greeted](Self::greeted) [yield](Precedence::add) to the others, if there are any.
+    pub(crate) fn put_last(&mut self, region: RegionId, has_to_dial: bool, now: Duration) {
+        if self.is_through() && self.peers > 1 {
+            self.poll_precedence(now);
+            self.precedence.add(region, has_to_dial, now);
+        }
+    }
+
+    /// Returns whether a stream of a region waits for other regions to relay its writes.
+    pub(crate) fn yields(&self, region: RegionId) -> bool {
+        self.precedence.yields(region) && self.streams_of(region).any(|stream| stream.wish == Wish::Later)
+    }
+
+    /// Returns whether any region yields.
+    pub(crate) fn has_yielding(&self) -> bool {
+        self.precedence.timeout().is_some()
+    }
+
+    fn poll_precedence(&mut self, now: Duration) {
+        self.precedence.poll(self.streams.values().any(|stream| stream.is_catching_up && !stream.is_held), now);
     }
 
     /// Sets the slots for which a stream speaks. The stream has sent the data of new slots only with its next
@@ -323,7 +360,7 @@ impl Refill {
     /// Handles a watermark: the stream has sent everything that was wanted of it.
     pub(crate) fn watermark(&mut self, id: LinkId, wanted: Option<&SlotSet>) {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
-        stream.is_settled = true;
+        (stream.is_settled, stream.is_catching_up) = (true, false);
         self.owed.note_sent(id.region(), &stream.brings.intersection(&stream.slots));
         // The other streams of a cloned region go on when one is lost. Its successor may be among them already.
         let goes_on = self.stage == Stage::Empty && stream.wish != Wish::Later;
@@ -364,7 +401,7 @@ impl Refill {
     pub(crate) fn wish(&mut self, id: LinkId) -> Wish {
         let wish = self.wish_now(id);
         if let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) {
-            stream.wish = wish;
+            (stream.wish, stream.is_catching_up) = (wish, wish != Wish::Later);
             if self.stage == Stage::Cloning(id.region()) {
                 self.owed.note_source(id.region(), stream.is_complete);
             }
@@ -380,14 +417,14 @@ impl Refill {
     /// Returns when to call [`poll_wish`](Self::poll_wish) again if nothing happens before, in monotonic time.
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         if self.stage != Stage::Empty || self.streams.is_empty() {
-            return None;
+            return self.precedence.timeout();
         }
         self.first_greeting.map(|first| first + self.options.patience)
     }
 
     fn choose(&mut self, wanted: Option<&SlotSet>, now: Duration) {
         if self.stage == Stage::Through {
-            return;
+            return self.poll_precedence(now);
         }
         let candidates = self.candidates(wanted);
         if let Stage::Cloning(region) = self.stage
@@ -447,7 +484,7 @@ impl Refill {
 
     fn wish_now(&self, id: LinkId) -> Wish {
         match self.stage {
-            _ if self.is_withheld => Wish::Later,
+            _ if self.is_withheld || self.precedence.yields(id.region()) => Wish::Later,
             Stage::Empty => Wish::Later,
             Stage::Cloning(chosen) if chosen != id.region() => Wish::Later,
             // This holds for all streams of the region, since slots may move between their senders.

@@ -168,6 +168,8 @@ pub struct Hello {
     /// How long it may be silent until its first watermark, if that is longer than usual; else zero. In whole
     /// milliseconds.
     pub patience: Duration,
+    /// Whether it has forgotten something early, which another region may still lack.
+    pub has_traces: bool,
 }
 
 /// What a receiver wants of a sender.
@@ -305,14 +307,15 @@ struct AckWire(u64, bool, u64, u64, u64, Row, Vec<u8>);
 impl Hello {
     /// Appends the frame.
     pub fn put(&self, out: &mut Vec<u8>) {
-        let Self { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience } = self;
+        let Self { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience, has_traces } = self;
         let (origin, birth, cap, slots) = (origin.bits(), birth.ntp64(), cap(*frame_bytes_max), (*claim.slots).clone());
         let wire = HelloWire(*version, name, origin, birth, *epoch, *complete, cap, claim.epoch, slots);
         put_frame(out, FrameKind::Hello, |out| {
             put_payload(out, &wire);
             // Released versions reject a longer array, but ignore what follows it.
-            if !patience.is_zero() {
+            if !patience.is_zero() || *has_traces {
                 put_payload(out, &u32::try_from(patience.as_millis()).unwrap_or(u32::MAX));
+                put_payload(out, has_traces);
             }
         });
     }
@@ -328,7 +331,8 @@ impl Hello {
             return Err(Malformed::Region);
         }
         let mut rest = payload;
-        let patience_ms = rmp_serde::from_read(&mut rest).and_then(|IgnoredAny| rmp_serde::from_slice::<u32>(rest));
+        let patience_ms =
+            rmp_serde::from_read(&mut rest).and_then(|IgnoredAny| rmp_serde::from_read::<_, u32>(&mut rest));
         Ok(Self {
             version,
             name: name.to_owned(),
@@ -339,6 +343,7 @@ impl Hello {
             complete,
             frame_bytes_max: frame_bytes_max as usize,
             patience: Duration::from_millis(patience_ms.unwrap_or_default().into()),
+            has_traces: rmp_serde::from_slice(rest).unwrap_or_default(),
         })
     }
 

@@ -85,11 +85,11 @@ proptest! {
     #[test]
     fn hellos_survive_the_round_trip(
         name in "[a-z-]{1,63}", origin in origin(), birth in time(), epoch: u64, complete: bool, claim in claim(),
-        patience_ms: u32,
+        patience_ms: u32, has_traces: bool,
     ) {
         let (version, frame_bytes_max) = (PROTOCOL_VERSION, FRAME_BYTES_MAX);
         let patience = std::time::Duration::from_millis(patience_ms.into());
-        let hello = Hello { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience };
+        let hello = Hello { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience, has_traces };
         let mut out = Vec::new();
         hello.put(&mut out);
         let payload = through(&out, FrameKind::Hello);

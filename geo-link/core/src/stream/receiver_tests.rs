@@ -40,6 +40,7 @@ fn hello() -> Vec<u8> {
         complete: true,
         frame_bytes_max: FRAME_BYTES_MAX,
         patience: Duration::ZERO,
+        has_traces: false,
     };
     payload(|out| hello.put(out))
 }

@@ -126,6 +126,7 @@ pub struct Sender {
     has_fallen_back: bool,
     epoch: u64,
     is_complete: bool,
+    has_traces: bool,
     peer: Option<Origin>,
     /// The number of the welcome that is being answered.
     round: u32,
@@ -201,6 +202,7 @@ impl Sender {
             at: Duration::ZERO,
             attempts: 0,
             is_complete: false,
+            has_traces: false,
             peer: None,
             round: 0,
             has_asked: false,
@@ -336,6 +338,11 @@ impl Sender {
     /// Sets whether the next greeting declares this region complete.
     pub const fn set_complete(&mut self, is_complete: bool) {
         self.is_complete = is_complete;
+    }
+
+    /// Sets whether the next greeting says that this node has forgotten something early.
+    pub const fn set_traces(&mut self, has_traces: bool) {
+        self.has_traces = has_traces;
     }
 
     /// Sets how long both ends may be silent until the first watermark, for a sender that forwards another stream.
@@ -488,6 +495,7 @@ impl Sender {
             complete: self.is_complete,
             frame_bytes_max: self.options.frame_bytes_max,
             patience: self.silence.patience(),
+            has_traces: self.has_traces,
         };
         hello.put(&mut self.greetings);
     }

@@ -67,6 +67,8 @@ pub(super) struct Graveyard {
     /// The graves that were spared, each with the size of its entry, and the sum of these sizes.
     spared: VecDeque<(Grave, usize)>,
     spared_bytes: usize,
+    /// The spared grave that was looked at last, counted from the back.
+    turned: usize,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
     /// Per slot, the latest forgotten stamps: see [`doubt`](crate::progress::doubt).
@@ -85,6 +87,7 @@ impl Graveyard {
             queue: VecDeque::new(),
             spared: VecDeque::new(),
             spared_bytes: 0,
+            turned: 0,
             entry_bytes: 0,
             forgotten: SeenTable::new(slots.clone()),
             absent: SeenTable::new(slots),
@@ -138,6 +141,23 @@ impl Graveyard {
     /// Returns the spared grave that goes next, and the bytes of all.
     pub(super) fn next_spared(&self) -> Option<(Grave, usize)> {
         self.spared.front().map(|(grave, _)| (*grave, self.spared_bytes))
+    }
+
+    pub(super) const fn spared_bytes(&self) -> usize {
+        self.spared_bytes
+    }
+
+    /// Returns each spared grave in turn.
+    pub(super) fn turn_spared(&mut self) -> Option<Grave> {
+        self.turned = (self.turned + 1).checked_rem(self.spared.len())?;
+        self.spared.iter().nth_back(self.turned).map(|(grave, _)| *grave)
+    }
+
+    /// Drops the grave that [`turn_spared`](Self::turn_spared) has just returned.
+    pub(super) fn drop_turned(&mut self) {
+        let index = self.spared.len() - 1 - self.turned;
+        self.spared.swap(0, index);
+        self.drop_next_spared();
     }
 
     pub(super) fn drop_next_spared(&mut self) {

@@ -326,8 +326,11 @@ pub(crate) const ABSENCE_LISTED_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// See [`ABSENCE_LISTED_MAX`].
 pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;
 
-/// Collections that have lost their last member take one of this many parts of the tombstone budget before they are
-/// forgotten early. Policy: the oldest ones are, and their keys are in doubt.
+/// For each entry that is spared, so many others are checked for a later write. At most a third are then outdated.
+pub(crate) const SPARED_SIFTED_AT_ONCE: usize = 3;
+
+/// Emptied collections and the unsent changes of evicted ones take at least one of this many parts of the tombstone
+/// budget, and whatever traces leave of their share. Policy: they are forgotten early, and their keys are in doubt.
 pub(crate) const SPARED_BUDGET_SHARES: usize = 16;
 
 /// How many of them are forgotten at once to make room for another one. Policy: the periodic work does the rest.

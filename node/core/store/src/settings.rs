@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     cpu::Apart,
-    limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
+    limits::{
+        BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, SPARED_BUDGET_SHARES, STREAM_BLOCK_ENTRIES,
+        TRACE_BYTES_MIN,
+    },
     progress::Succession,
     ticks::{Ageing, UseClock},
 };
@@ -406,6 +409,18 @@ impl Settings {
         (self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2)).max(least)
     }
 
+    /// Returns how many bytes spared entries may use in any case.
+    pub(super) fn spared_bytes_min(&self) -> usize {
+        self.tombstone_bytes_max() / SPARED_BUDGET_SHARES
+    }
+
+    /// Returns how many they may use now: the share of traces, as far as those and removed members leave it.
+    pub(super) fn spared_bytes_max(&self) -> usize {
+        let others = self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
+        let share = self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2);
+        share.saturating_sub(others).max(self.spared_bytes_min())
+    }
+
     /// Sets the budget for tombstones and markers, in bytes.
     pub fn set_tombstone_budget(&self, bytes: usize) {
         self.tombstone_budget.store(bytes, Relaxed);
@@ -568,6 +583,11 @@ impl Settings {
     #[inline]
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.load(Relaxed)
+    }
+
+    /// Returns whether something was forgotten that another region may not have seen.
+    pub fn has_traces(&self) -> bool {
+        self.trace_bytes.load(Relaxed) > 0
     }
 
     /// Returns the bytes that tombstones, markers, removed members and traces use.

@@ -112,10 +112,6 @@ impl World {
             return Err(format!("clients: some have no answer after {SETTLE:?}{open}"));
         }
         let keys: Box<Keys> = self.journal.history.borrow().keys().into_iter().map(|key| (key, stored(key))).collect();
-        if self.regions.iter().any(Region::evicts) {
-            // Their replicas need not ever be equal, so nothing waits for them below.
-            self.pass(Duration::from_millis(500))?;
-        }
         // Equal regions may still lack a delete of a key that only has fills.
         let is_delete = |operation: &&Operation| operation.action == Action::Delete && operation.is_done();
         let deleted = self.journal.history.borrow().operations.iter().filter(is_delete).map(|it| it.returned).max();
@@ -126,8 +122,17 @@ impl World {
                 && world.check_greatest().is_ok()
                 && world.check_replicas(&keys).is_ok()
         };
-        while self.now < until && !is_settled(self) {
-            self.pass(Duration::from_millis(50))?;
+        let wait = |world: &mut Self| {
+            while world.now < until && !is_settled(world) {
+                world.pass(Duration::from_millis(50))?;
+            }
+            Ok::<_, String>(())
+        };
+        wait(self)?;
+        if self.regions.iter().any(Region::evicts) {
+            // Their replicas need not ever be equal, so nothing has waited for them.
+            self.pass(Duration::from_millis(500))?;
+            wait(self)?;
         }
         Ok(keys)
     }

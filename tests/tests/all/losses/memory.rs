@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use meridian_tests::{Lab, Node, fail_over, of_one_node, operate_regions, until, until_feeds, with_lab};
 use redis::{ErrorKind, pipe};
+use serde_json::json;
 
 const LIMIT: &str = "--node-set=memory.maxmemory=16MiB";
 const TWO_REGIONS: [&str; 2] = ["--regions=large,small", "--wan=none"];
@@ -126,5 +127,48 @@ fn writes_to_evicted_keys_merge_with_what_the_large_region_holds() {
             }
         }
         Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn region_that_evicts_beyond_its_budget_during_a_cut_costs_the_large_ones_nothing() {
+    let arguments = [
+        "--regions=large,small,far",
+        "--wan=none",
+        "--node-set=memory.tombstone_budget=256KiB",
+        "--node-set=gateway.reconnect_max=200ms",
+    ];
+    with_lab(&of_one_node(&arguments), |lab| {
+        let [large, small, far] = &lab.regions[..] else { panic!("three regions") };
+        let set_state = |region: &str, state: &str| {
+            let mut links = [[region, "far"], ["far", region]].into_iter();
+            links.try_for_each(|[from, to]| lab.wan.change(from, to, &json!({ "state": state })))
+        };
+        let set_all = |region: &Node, prefix: &str, count: usize, value: &str| {
+            let mut sets = pipe();
+            (0..count).for_each(|number| _ = sets.set(format!("{prefix}:{number}"), value).ignore());
+            anyhow::Ok(sets.exec(&mut region.connect()?)?)
+        };
+        lab.until_settled("linked")?;
+        small.run::<()>(&["CONFIG", "SET", "maxmemory", "8mb", "maxmemory-policy", "allkeys-lru"])?;
+        ["large", "small"].into_iter().try_for_each(|region| set_state(region, "reset"))?;
+        set_all(large, "shared", 500, "earlier")?;
+        small.until_result(&["EXISTS", "shared:499"], &1)?;
+        set_all(far, "shared", 500, "later")?;
+        set_all(large, "filler", 30_000, &job(0))?;
+        until("the cut is long, and the small region has forgotten early", || {
+            let is_long = far.status()?.links.incoming.iter().all(|link| link.lag_seconds.is_some_and(|lag| lag > 6.0));
+            Ok((is_long && !small.run::<String>(&["INFO"])?.contains("meridian_forgotten_early:0")).then_some(()))
+        })?;
+        set_state("small", "up")?;
+        until("the small region is the first to connect", || {
+            let is_heard = small.status()?.links.incoming.iter().all(|link| link.up);
+            Ok((is_heard && far.status()?.links.incoming.iter().any(|link| link.up)).then_some(()))
+        })?;
+        set_state("large", "up")?;
+        lab.until_caught_up()?;
+        far.until_result(&["DBSIZE"], &large.run::<usize>(&["DBSIZE"])?)?;
+        (0..500).try_for_each(|key| large.until_result(&["GET", &format!("shared:{key}")], &Some("later".to_owned())))
     });
 }

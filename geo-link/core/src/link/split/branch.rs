@@ -82,6 +82,7 @@ impl Branch {
     pub(super) fn new(id: BranchId, owner: Owner, options: SenderOptions, hello: &Hello) -> Self {
         let (mut sender, parts) = (Sender::new(options), VecDeque::new());
         sender.set_complete(hello.complete);
+        sender.set_traces(hello.has_traces);
         sender.set_patience(hello.patience);
         Self {
             id,

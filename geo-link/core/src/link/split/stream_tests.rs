@@ -46,6 +46,7 @@ fn stream() -> Split {
         complete: true,
         frame_bytes_max: 1 << 20,
         patience: Duration::ZERO,
+        has_traces: false,
     };
     let frames = frames(|out| hello.put(out));
     split.handle_frame(START, frames[0].0, &frames[0].1).unwrap();

@@ -231,7 +231,7 @@ impl<'e> Edit<'e> {
         let mut tally = Tally::of(members.view().member(name));
         tally.end_expired(self.now, self.stamp);
         // What is missing in a young remainder has not ended, and may still come.
-        let is_fetching = head.dropped > Time::ZERO && head.gone < head.born || head.is_lacking();
+        let is_fetching = head.dropped > Time::ZERO && head.gone < head.born.max(head.resent) || head.is_lacking();
         tally.set_expiry(expiry, self.stamp, if is_fetching { Stamp::ZERO } else { head.gone });
         tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
     }

@@ -300,7 +300,9 @@ impl Collection {
 impl Head {
     /// Returns whether other regions are likely to hold a part. They have seen the changes up to `settled`.
     pub(crate) fn has_older_part(&self, settled: Time) -> bool {
-        let is_shared = self.born.time <= settled || self.dropped > Time::ZERO || self.latest.0.len() > 1;
+        let was_remainder = self.is_lacking() && self.lost > self.cleared.time.next();
+        let is_shared =
+            self.born.time <= settled || self.dropped > Time::ZERO || was_remainder || self.latest.0.len() > 1;
         self.cleared.time <= settled && (is_shared || settled == Time::ZERO)
     }
 

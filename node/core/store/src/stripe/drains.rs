@@ -110,7 +110,8 @@ impl Stripe {
 
     /// Returns a time up to which no further write to a slot will arrive.
     pub(super) fn drained_until(&self, at: Address) -> Time {
-        if self.settings.has_absent_peers() {
+        // A write stays: a newcomer copies a region that has evicted the older part, and drains before it hears another.
+        if self.settings.has_absent_peers() || self.settings.frontier() == Time::ZERO {
             return Time::ZERO;
         }
         // A write stays: a primary fails, its successor sends a watermark, and a third region brings its last writes.

@@ -9,7 +9,7 @@ use super::Stripe;
 use crate::{
     collection::{Sharing, Stored},
     graveyard::Grave,
-    limits::{KEPT_CREATIONS_SHARES, SPARED_BUDGET_SHARES, SPARED_FORGOTTEN_AT_ONCE},
+    limits::{KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE},
     memory::{Entry, Handle},
     progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
@@ -247,18 +247,23 @@ impl Stripe {
     /// collection that has only lost its last member, and for the changes that an eviction has kept of an older one.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
         let entry = Entry::at(&self.heap, handle);
+        let (own, settled) = (self.hlc.origin().region(), self.settled(grave.slot));
         let is_needed = |stored: &Stored<'_>| {
             let head = stored.head();
-            if head.is_lacking() {
-                stored.view().len() + stored.removed() > 0 && head.has_older_part(self.settled(grave.slot))
-            } else {
-                head.written() > head.cleared && stored.view().is_empty()
+            if !head.is_lacking() {
+                return head.written() > head.cleared && stored.view().is_empty();
             }
+            // The changes of another region are needed only if this one has to relay them.
+            let has_room = head.latest.iter().any(|write| write.origin.region() == own && write.time > settled)
+                || self.graveyard.spared_bytes() < self.share_of(self.settings.spared_bytes_min());
+            stored.view().len() + stored.removed() > 0 && head.has_older_part(settled) && has_room
         };
         let bytes = self.stored(entry).filter(is_needed).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
-                self.graveyard.spare(grave, bytes, entry.kind() == Kind::Evicted);
+                let yields = entry.kind() == Kind::Evicted;
+                self.sift_spared();
+                self.graveyard.spare(grave, bytes, yields);
                 self.collect_spared(SPARED_FORGOTTEN_AT_ONCE);
             }
             None => self.forget(grave.slot, handle),
@@ -287,9 +292,18 @@ impl Stripe {
         self.graveyard.next_spared().is_some()
     }
 
+    /// Looks at some spared graves, and gives back the room of keys that were written since.
+    fn sift_spared(&mut self) {
+        for _ in 0..SPARED_SIFTED_AT_ONCE {
+            if self.graveyard.turn_spared().is_some_and(|grave| self.buried(grave).is_none()) {
+                self.graveyard.drop_turned();
+            }
+        }
+    }
+
     /// Returns this stripe's part of the budget for spared entries.
     fn spared_bytes_max(&self) -> usize {
-        self.share_of(self.settings.tombstone_bytes_max() / SPARED_BUDGET_SHARES)
+        self.share_of(self.settings.spared_bytes_max())
     }
 
     /// Returns the entry that a grave names, unless its key was written since.

@@ -140,7 +140,8 @@ impl<'a> Knowledge<'a> {
                 is_early && time > seen.base()
             } else {
                 // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
-                let is_early = is_early && (reached > Time::ZERO || Some(origin.region()) == self.sender.region);
+                let is_heard = reached > Time::ZERO || Some(origin.region()) == self.sender.region;
+                let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
                 let is_copied = !has_met && (self.has_foreign || self.is_absent || has_lost());
                 !self.stripe.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };
@@ -149,12 +150,12 @@ impl<'a> Knowledge<'a> {
         seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
     }
 
-    /// Returns whether the source has heard a region of which nothing has come here.
+    /// Returns whether the source has a trace that may stem from a region's write to the key.
     ///
     /// Finality: a newcomer removes a member, forgets that early, and the source passes on its traces and its watermark.
-    fn passes_on_newcomer(&self) -> bool {
-        let is_unheard = |origin: Origin| self.stripe.known_of(self.slot, origin.region()) == Time::ZERO;
-        self.sender.seen.is_some_and(|seen| seen.iter().any(|(origin, time)| time > seen.base() && is_unheard(origin)))
+    fn may_have_trace_of(&self, region: RegionId) -> bool {
+        let traces = self.sender.told.map(|told| &told.traces);
+        traces.is_some_and(|traces| traces.may_have_members() || traces.has_key(Trace::of_key(self.key), bit(region)))
     }
 
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
@@ -186,7 +187,12 @@ impl<'a> Knowledge<'a> {
 
     /// Returns the time up to which the source may have had the writes of an origin.
     fn source_has_had(&self, origin: Origin) -> Time {
-        self.sender.seen.map_or(Time::MAX, |seen| seen.at(all_of(origin.region())).max(seen.at(origin)))
+        let Some(seen) = self.sender.seen else { return Time::MAX };
+        // A write stays: a region starts empty, and restarts before its refill. Its watermarks have a gap.
+        let awaits_refill = self.sender.region == Some(origin.region())
+            && seen.at(origin) == Time::ZERO
+            && seen.iter().all(|(of, time)| of.region() == origin.region() || time == Time::ZERO);
+        if awaits_refill { Time::ZERO } else { seen.at(all_of(origin.region())).max(seen.at(origin)) }
     }
 
     fn are_siblings(other: Origin, origin: Origin) -> bool {
@@ -245,9 +251,8 @@ impl Witness for Knowledge<'_> {
             // A former primary's watermark says nothing about the writes of its successor.
             return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
         }
-        let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
         let has_arrived = time <= self.content.arrived && self.content.regions & bit(origin.region()) != 0;
-        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_returned(stamp)
+        (has_arrived || self.sender.seen.is_some() && time <= self.source_has_had(origin)) && !self.is_returned(stamp)
     }
 
     fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
@@ -349,15 +354,14 @@ impl Witness for Knowledge<'_> {
     }
 
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
-        let is_traced = || self.sender.told.is_some_and(|it| it.traces.has(Trace::of_key(self.key).of_member(name)));
         if !self.doubts(gone) {
-            return if self.passes_on_newcomer() && is_traced() { Verdict::Removed } else { Verdict::Accepted };
+            return Verdict::Accepted;
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if is_traced() {
+        if told.traces.has(Trace::of_key(self.key).of_member(name)) {
             Verdict::Removed
         } else if stamp <= self.doubt_of_key(told, has_had, gone) {
             Verdict::Unknown

@@ -74,15 +74,14 @@ impl Collection {
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
         let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
-        let (floor, mut latest) = (if piece.ends_only_seen { gone.min(last_at(until)) } else { gone }, Time::ZERO);
+        let (floor, mut latest) = (gone.min(last_at(until)), Time::ZERO);
         if self.may_have_removed(floor) {
             let sent = by_name(piece, self.members.shape);
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
                     let counts = |term: &Stamp| {
-                        term.time <= until && !has_floor
-                            || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
+                        !has_floor || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
                     };
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
@@ -97,8 +96,13 @@ impl Collection {
         let (head, sent) = (&self.head, &piece.head);
         let has_folded_first = head.base > sent.base && head.born >= sent.named;
         // Each increment of a counter comes as a whole copy.
-        let is_increment = piece.shape == Shape::Counter && head.born == sent.named && !head.is_lacking();
-        witness.is_copy() && !is_increment && !has_folded_first
+        let is_increment = || {
+            piece.shape == Shape::Counter
+                && head.born == sent.named
+                && !head.is_lacking()
+                && head.latest.iter().all(|write| sent.latest.covers(write))
+        };
+        witness.is_copy() && !is_increment() && !has_folded_first
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
@@ -110,7 +114,8 @@ impl Collection {
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
-        let gone = piece.head.gone.max(if self.mirrors(piece, witness) { self.head.written() } else { Stamp::ZERO });
+        let mirrors = self.mirrors(piece, witness);
+        let gone = piece.head.gone.max(if mirrors { self.head.written() } else { Stamp::ZERO });
         if !self.may_have_removed(gone) {
             return;
         }
@@ -134,6 +139,10 @@ impl Collection {
             }
             let mut tally = Tally::of(Some(member));
             let theirs = Tally::of(sent(&member.name));
+            if mirrors {
+                tally.join(theirs.clone());
+                return ended.extend(tally.writes().ne(theirs.writes()).then(|| (member.name.to_vec(), None)));
+            }
             let terms = tally.terms_in_doubt(&theirs, gone);
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
@@ -151,7 +160,7 @@ impl Collection {
             }
             if let Some(removed) = removed {
                 // A write stays: what the original has only dropped must be able to come back.
-                let is_dropped = witness.is_copy() && (removed.time <= piece.head.dropped || removed > piece.head.gone);
+                let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
                 if is_dropped {
                     tally.clear(removed)
                 } else {

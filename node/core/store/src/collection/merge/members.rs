@@ -17,13 +17,13 @@ use crate::{
 
 /// What holds for all members of a piece.
 #[derive(Clone, Copy)]
-struct Terms {
+pub(super) struct Terms {
     /// A removal up to here may be forgotten.
-    gone: Stamp,
+    pub(super) gone: Stamp,
     /// What is missing here up to this time may only have been dropped.
-    dropped: Time,
+    pub(super) dropped: Time,
     /// See [`Content::can_vouch`].
-    can_vouch: bool,
+    pub(super) can_vouch: bool,
     /// See [`Content::is_resent`].
     is_resent: bool,
     /// Whether the collection had no member before the piece.
@@ -192,106 +192,10 @@ impl Collection {
             merged.note(member.stamp);
         }
     }
-
-    /// Merges a member that has increments or an expiry, here or at its source. A removal up to `gone` may have ended
-    /// some of them. A removal that `is_kept` is taken although it may have been forgotten here.
-    fn merge_tally(
-        &mut self,
-        member: Member<'_>,
-        Terms { gone, dropped, can_vouch, .. }: Terms,
-        is_kept: bool,
-        witness: &impl Witness,
-        merged: &mut Merged,
-    ) {
-        let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
-        sent.clear(head.cleared);
-        let held = Tally::of(self.members.view().member(&member.name));
-        let is_old = |write: Stamp| write <= gone && witness.has_seen(write);
-        // Finality: a share that was only evicted here still has to be taken in the nodes that get it from this one.
-        let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
-        let has_news = sent.writes().any(|write| !is_old(write));
-        sent.drop_idle_shares(&held, |last| is_old(last) && !(has_news && last.time <= missing));
-        // A field that is missing here may have lapsed before its extension has arrived.
-        let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
-        let mut is_removed = false;
-        let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
-        let is_in_part = dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty();
-        // A write that was dropped here may have ended a part of the sum, unless the source has seen it.
-        let is_whole = is_in_part && can_vouch && witness.is_settled(gone.max(last_at(dropped)));
-        if is_in_part && !can_vouch && !witness.is_copy() && sent.last_across(dropped).is_none() {
-            // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
-            sent.writes().filter(|it| it.time <= dropped && !witness.has_seen(*it)).for_each(|it| head.lack(it));
-            sent.drop_until(last_at(dropped));
-        } else if is_in_part && !is_whole {
-            head.hide_remainder();
-        }
-        let (doubtful, is_lacking) =
-            (if is_whole { Vec::new() } else { sent.terms_in_doubt(&held, gone) }, head.is_lacking());
-        if is_lacking && !witness.is_copy() {
-            if !has_news {
-                // Finality: a sum is drained and forgotten, and an old piece is repeated.
-                return;
-            }
-            // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
-            match doubtful.iter().max().filter(|_| !(can_vouch && witness.source_is_as_current(Time::ZERO, gone))) {
-                Some(latest) if sent.last_across(latest.time).is_none() => sent.drop_until(*latest),
-                Some(_) if !witness.is_settled(gone) => {
-                    let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|it| it != *write);
-                    return sent.writes().filter(is_news).for_each(|write| head.lack(write));
-                }
-                _ => {}
-            }
-        }
-        for term in doubtful {
-            let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
-            if is_lacking {
-                // It may only have been dropped. A whole copy will tell, unless every region has seen what is forgotten.
-                // Finality: a source that hides the sum may itself have it from a region that has missed a removal.
-                if !(term.time <= head.lost && witness.is_settled(gone) && (can_vouch || witness.is_copy())) {
-                    head.lack(term);
-                }
-            } else if let Some(news) = news {
-                match judge_old(head, &member.name, [term, news], can_vouch, witness, merged) {
-                    Verdict::Lost => return,
-                    Verdict::Removed => {
-                        sent.remove_until(term);
-                        is_removed = true;
-                    }
-                    Verdict::Accepted | Verdict::Unknown => {}
-                }
-            } else {
-                sent.remove_until(term);
-            }
-        }
-        if let Some((last, reset)) = sent.reset().and_then(|reset| Some((held.straddling(reset)?, reset))) {
-            merged.note_if_concurrent(Clash::Increment, last, reset, witness);
-        } else if let Some((last, reset)) = held.reset().and_then(|reset| Some((sent.straddling(reset)?, reset))) {
-            merged.note_if_concurrent(Clash::Increment, reset, last, witness);
-        }
-        let mut joined = held.clone();
-        joined.join(sent);
-        let is_left = joined.terms().next().is_some();
-        if is_removed {
-            merged.note_removed(&member.name, is_left);
-        } else if joined.is_overfull() && !is_lacking && head.dropped == Time::ZERO && !witness.is_copy() {
-            merged.unsettled.push((*member.name).into());
-        }
-        if joined == held || held == Tally::default() && !is_left && !is_kept && joined.writes().all(is_old) {
-            return;
-        }
-        merged.is_regained |= joined.writes().eq(held.writes()) && joined.terms().ne(held.terms());
-        joined.missing().into_iter().for_each(|value| head.lack(value));
-        for write in joined.writes().filter(|write| !held.writes().any(|known| known == *write)) {
-            head.note(write);
-            merged.note(write);
-        }
-        let written = joined.write(self.members.shape);
-        written.into_iter().for_each(|written| _ = self.members.set(written.member(&member.name)));
-    }
 }
 
 /// Returns what becomes of a write that is news, but lies under the key's floor. Notes a lack if that is unknown.
-fn judge_old(
+pub(super) fn judge_old(
     head: &mut Head,
     name: &[u8],
     [value, stamp]: [Stamp; 2],

@@ -8,6 +8,7 @@
 //! lacks      writes that are missing here
 //! forgotten  members that the source may have removed
 //! members    members that have arrived
+//! tallies    those with increments or an expiry
 //! missed     writes that the source lacks without knowing it
 //! merged     what the node has to do afterwards
 //! ```
@@ -18,6 +19,7 @@ mod lacks;
 mod members;
 mod merged;
 mod missed;
+mod tallies;
 mod witness;
 
 use clock::{Stamp, Time};
@@ -116,7 +118,7 @@ impl Collection {
             self.compare_remainders(piece, before, witness, merged);
         }
         // No further piece will say that all of the creation is sent. Only a watermark does.
-        let is_last = piece.extent != Extent::Changes && !merged.is_copying;
+        let is_last = (piece.extent != Extent::Changes || witness.is_copy()) && !merged.is_copying;
         merged.wants_copy |= is_last && self.head.awaits_creation() && !self.head.is_lacking();
         merged.has_changed =
             merged.is_regained || !merged.unsettled.is_empty() || !merged.stamps.is_empty() || self.head != *before;

@@ -8,6 +8,7 @@
 //! Two kinds of items are not applied when they come: a replacement waits for all its pieces (`waiting`), and a store
 //! without room passes over additions (`full`).
 
+mod copy;
 mod deposed;
 mod full;
 mod waiting;
@@ -21,7 +22,7 @@ use super::{FeedItem, OwnedItem, stage::Stage};
 use crate::{
     collection::{Content, Piece, Staged},
     limits::KEPT_MAX,
-    memory::{Entry, Handle, HeapFull},
+    memory::{Entry, HeapFull},
     node::Store,
     progress::{Seen, Told},
     records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
@@ -371,6 +372,9 @@ impl Intake {
                     self.pass_over(stripe, at, record.key);
                     return Ok(());
                 }
+                if !self.whole.is_empty() {
+                    self.drop_if_ahead(stripe, at, record.key, record.stamp, record.state.kind());
+                }
                 // A marker does not say that the source has the members, or has had a later value.
                 let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
                 let has_more =
@@ -380,7 +384,7 @@ impl Intake {
                 }
                 let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
                 if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
-                    make_way_for_old(stripe, at, record.key, record.stamp);
+                    copy::make_way_for_old(stripe, at, record.key, record.stamp);
                 }
                 let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
                 let deletes_again = record.state == State::Tombstone
@@ -466,7 +470,10 @@ impl Intake {
         // The stamp of the piece may be that of a floor.
         let written = content.head.written().max(content.head.cleared);
         if self.source == Source::Original && written.time <= stripe.settings.frontier() {
-            make_way_for_old(stripe, at, piece.key, written);
+            copy::make_way_for_old(stripe, at, piece.key, written);
+        }
+        if !self.whole.is_empty() && content.begins_copy() {
+            self.drop_if_ahead(stripe, at, piece.key, written, Kind::Value);
         }
         let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
         let (mut leaf, mut removals) = (Vec::new(), None);
@@ -628,24 +635,6 @@ impl Intake {
             Outcome::Stale => self.tally.stale += 1,
             Outcome::Refused => self.tally.refused += 1,
         }
-    }
-}
-
-/// Prepares a copy for a record or a piece that lies behind the frontier.
-///
-/// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for
-/// here. Its original has forgotten it already, and then accepted a newcomer's older value.
-#[cold]
-fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
-    let is_in_the_way = |handle: &Handle| {
-        let held = Entry::at(&stripe.heap, *handle);
-        let is_newer = stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
-        let [written, settled] = [held.newest().time, stripe.settings.frontier()].map(Time::unix_ms);
-        let has_expired = held.expiry().is_some_and(|end| !end.has_passed(written) && end.has_passed(settled));
-        is_newer && (has_expired || held.kind() == Kind::Tombstone && !held.is_collection())
-    };
-    if let Some(handle) = stripe.find(at, key).filter(is_in_the_way) {
-        stripe.forget_as(at.slot, handle, false);
     }
 }
 

@@ -263,3 +263,24 @@ fn collections_that_have_run_empty_stay_within_the_budget_and_are_forgotten_afte
     tend(us, settle_and_ask(&[us, eu], 20_000));
     assert_eq!(us.settings().tombstone_bytes(), 0);
 }
+
+#[test]
+fn changes_that_are_evicted_during_a_cut_take_the_room_that_traces_leave() {
+    const BUDGET: usize = 512 * 1024;
+    let [large, small] = &[1, 2].map(|id| node(id, 2, 1_000));
+    let keys = || (0..1_000).map(|key| format!("{{{}}}{key}", key % 64));
+    keys().for_each(|key| _ = run(large, &format!("HSET {key} name ada"), 1));
+    settle(&[large, small], 2);
+    small.settings().set_tombstone_budget(BUDGET);
+    keys().step_by(2).for_each(|key| super::evict(small, &key, 5));
+    for ms in [10, 20, 30, 40] {
+        for key in keys() {
+            run(small, &format!("HSET {key} seen {ms}"), ms);
+            super::evict(small, &key, ms);
+        }
+        (0..12_000).for_each(|key| delete(small, &format!("{{{}}}other:{key}", key % 64), ms + 1));
+    }
+    assert!(small.counters().forgotten_early > 10_000 && small.settings().tombstone_bytes() <= BUDGET);
+    let ms = settle_and_ask(&[large, small], 100);
+    assert_eq!(keys().filter(|key| run(large, &format!("HMGET {key} name seen"), ms) != ["ada", "40"]).count(), 0);
+}

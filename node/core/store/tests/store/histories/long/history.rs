@@ -35,6 +35,8 @@ pub(super) enum Step {
     /// It sends everything to the first region, and fails. Its replica takes over with what it has.
     FailOver,
     Send,
+    /// A region also sends what it has of the others, as a scan does after a long cut.
+    Scan,
     /// What is sent arrives only when the link is used next.
     Post,
     /// All that was sent or posted on a link arrives once more.
@@ -84,7 +86,7 @@ impl Step {
 }
 
 /// Each step with its name, the number of its regions, and its weight in a draw.
-const KINDS: [(Step, &str, usize, usize); 27] = [
+const KINDS: [(Step, &str, usize, usize); 28] = [
     (Step::Write(0), "add", 1, 18),
     (Step::Write(1), "set", 1, 6),
     (Step::Write(2), "remove", 1, 6),
@@ -95,6 +97,7 @@ const KINDS: [(Step, &str, usize, usize); 27] = [
     (Step::Reload, "reload", 1, 1),
     (Step::FailOver, "fail-over", 1, 2),
     (Step::Send, "send", 2, 14),
+    (Step::Scan, "scan", 2, 7),
     (Step::Post, "post", 2, 12),
     (Step::Repeat, "repeat", 2, 5),
     (Step::SendToFull, "send-to-full", 2, 2),

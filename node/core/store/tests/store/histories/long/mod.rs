@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{Slot, SlotSet};
-use node_store::{Claim, Feed, Forgetting, Intake, Store, StoreOptions};
+use node_store::{Claim, Feed, Forgetting, Intake, Scope, Store, StoreOptions};
 
 use self::{
     history::{History, Step},
@@ -109,7 +109,8 @@ impl Regions {
             self.write(at, key, &writes[index].replace('#', &number.to_string()).replace('^', &bit.to_string()));
         }
         let [left_here, left_alone] = look(self);
-        let unseen = alone.difference(&left_alone).filter(|(key, ..)| !self.has_left && !LOOSE.contains(key));
+        let are_all_linked = self.late.is_none() && !self.has_left;
+        let unseen = alone.difference(&left_alone).filter(|(key, ..)| are_all_linked && !LOOSE.contains(key));
         let ended = here.difference(&left_here).map(|value| (*value, true)).chain(unseen.map(|value| (*value, false)));
         self.ended.extend(ended.map(|(value, was_served)| Ended { value, by: Some(at), was_served }));
     }
@@ -122,7 +123,9 @@ impl Regions {
         self.deliver(|link| match step {
             Step::Write(_) | Step::EvictUnsent | Step::Tend | Step::Copy | Step::Forget => false,
             Step::DeleteNeighbors | Step::EvictNeighbors | Step::Join | Step::JoinAndCopy => false,
-            Step::Send | Step::Post | Step::Repeat | Step::SendToFull | Step::SendSome => link == [at, other],
+            Step::Send | Step::Scan | Step::Post | Step::Repeat | Step::SendToFull | Step::SendSome => {
+                link == [at, other]
+            }
             Step::Ask => link == [other, at],
             Step::Evict => link == [at, 0],
             Step::Restart | Step::Reload | Step::FailOver | Step::HandOver | Step::Leave => link.contains(&at),
@@ -161,8 +164,12 @@ impl Regions {
                 Link { feed, intake, ..Link::new(&stores[at], &self.replicas[at], ms) }.flow(ms);
                 self.promote(at, number);
             }
-            Step::Send => {
+            Step::Send | Step::Scan => {
                 let (mut link, mut is_all) = (Link::new(&stores[at], &stores[other], ms), false);
+                if step == Step::Scan {
+                    let (scope, seen) = (Scope::Region(link.from.origin().region()), link.to.seen_table(at_ms(ms)));
+                    link.feed = Feed::clone_rest(link.from, scope, link.to.origin(), seen);
+                }
                 while !is_all {
                     let batch;
                     (batch, is_all) = link.send(at_ms(ms), 64 * 1024);
