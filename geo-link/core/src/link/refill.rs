@@ -308,7 +308,7 @@ impl Refill {
         self.wish(id)
     }
 
-    /// Lets a region that is about to be [greeted](Self::greeted) [yield](Precedence::add) to the others, if there are any.
+    /// Lets a region that is about to be [greeted](Self::greeted) yield to the others, if there are any.
     pub(crate) fn put_last(&mut self, region: RegionId, has_to_dial: bool, now: Duration) {
         if self.is_through() && self.peers > 1 {
             self.poll_precedence(now);

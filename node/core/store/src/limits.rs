@@ -326,7 +326,7 @@ pub(crate) const ABSENCE_LISTED_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// See [`ABSENCE_LISTED_MAX`].
 pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;
 
-/// For each entry that is spared, so many others are checked for a later write. At most a third are then outdated.
+/// For each entry that is spared, so many others are checked for a later write.
 pub(crate) const SPARED_SIFTED_AT_ONCE: usize = 3;
 
 /// Emptied collections and the unsent changes of evicted ones take at least one of this many parts of the tombstone

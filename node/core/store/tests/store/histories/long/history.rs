@@ -59,7 +59,7 @@ pub(super) enum Step {
     Stall,
     /// All regions settle, and then one has no room for its tombstones. Only a dead one has missed them.
     Overflow,
-    /// A region has no room for its tombstones, whoever has missed them. Doubt may then cost any region members.
+    /// A region has no room for its tombstones, even if others have missed them. Doubt may then cost any region members.
     Forget,
     /// Another key of each slot is written and deleted.
     DeleteNeighbors,
