@@ -47,13 +47,20 @@ def describe(error):
     return place + '; because of '.join(f'{type(cause).__name__}: {cause}' for cause in causes)
 
 
+def whereabouts(thread: threading.Thread) -> str:
+    """Names the functions in which a thread is, from the innermost one on."""
+    frame = sys._current_frames().get(thread.ident)
+    return ' < '.join(call.name for call in reversed(traceback.extract_stack(frame))) if frame else 'no function'
+
+
 def main():
     """Runs the features side by side: most of the time they wait for a value to expire."""
     logging.disable()
     results = queue.Queue()
     waiting = set(sys.argv[1:] or FEATURES)
-    for name in waiting:
-        threading.Thread(target=run, args=(name, FEATURES[name], results), daemon=True).start()
+    threads = {name: threading.Thread(target=run, args=(name, FEATURES[name], results), daemon=True) for name in waiting}
+    for thread in threads.values():
+        thread.start()
     timer = threading.Timer(LIMIT_SECONDS, lambda: results.put((None, None)))
     timer.start()
     while waiting:
@@ -63,7 +70,7 @@ def main():
         waiting.discard(name)
         print(json.dumps([name, error]), flush=True)
     for name in waiting:
-        print(json.dumps([name, f'did not end within {LIMIT_SECONDS} s']), flush=True)
+        print(json.dumps([name, f'did not end within {LIMIT_SECONDS} s, in {whereabouts(threads[name])}']), flush=True)
     # Some libraries leave threads behind that never end.
     os._exit(0)
 

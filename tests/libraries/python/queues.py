@@ -54,6 +54,11 @@ def rq_jobs(server):
         def _install_signal_handlers(self):
             pass
 
+        def unsubscribe(self) -> None:
+            # RQ unsubscribes first. If its listener reads the reply before it is stopped, it sleeps for another minute.
+            self.pubsub_thread.stop(timeout=0)
+            super().unsubscribe()
+
     tasks = rq.Queue(server.prefix, connection=server.client())
     job = tasks.enqueue('operator.add', 2, 3)
     Worker([tasks], connection=server.client()).work(burst=True)
