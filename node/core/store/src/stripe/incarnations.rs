@@ -8,7 +8,7 @@ use node_protocol::slot::SlotRange;
 use super::Stripe;
 use crate::{
     progress::{Seen, all_of},
-    records::bit,
+    records::{bit, regions_in},
 };
 
 impl Stripe {
@@ -40,8 +40,19 @@ impl Stripe {
 
     /// Raises the base in some slots. It hides how far they have had the removed regions, so that is noted first.
     pub(super) fn advance_base(&mut self, slots: &SlotRange, base: Time) {
+        let rest = self.rest();
+        let own = SlotRange { first: slots.first.max(self.slots.first), last: slots.last.min(self.slots.last) };
         if self.settings.has_absent_peers() {
-            self.slots.clone().iter().filter(|slot| slots.contains(*slot)).for_each(|slot| self.note_absent(slot));
+            own.iter().for_each(|slot| self.note_absent(slot));
+        }
+        // A write stays: the node that this one copies may learn of a removal first.
+        for peer in regions_in(self.settings.peers()) {
+            let seen = |slot| self.seen.least_of_regions(slot, bit(peer));
+            if own.iter().next().is_some_and(|first| seen(first) < base) {
+                for slot in own.iter().filter(|slot| seen(*slot) > self.seen.at(*slot, rest)) {
+                    self.graveyard.absent.advance_slot(slot, all_of(peer), seen(slot));
+                }
+            }
         }
         self.seen.advance_base(slots, base);
     }

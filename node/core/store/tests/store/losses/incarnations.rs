@@ -5,7 +5,7 @@ use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
-use super::{Link, fill, node, read, replica_of, run, send_all, settle, tend};
+use super::{Link, evict, fill, node, read, replica_of, run, send_all, settle, tend};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -206,4 +206,20 @@ fn base_does_not_reach_the_token_of_a_region_that_is_not_linked() {
     let rest = Origin::new(region(1), Incarnation::UNBORN);
     (0..us.stripes()).for_each(|index| us.lock(index).advance_seen(&SlotRange::ALL, rest, at_ms(10).wall));
     assert!(!asia.token().is_reached(&us));
+}
+
+#[test]
+fn node_that_gets_the_base_before_it_learns_of_a_removal_doubts_nothing_at_the_return() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    write(&us, KEY, b"v", None, at_ms(1));
+    write(&eu, b"{t}other", b"v", None, at_ms(2));
+    settle(&[&us, &eu], 3);
+    ["{t}key", "{t}other"].into_iter().for_each(|key| evict(&eu, key, 6));
+    let rest = Origin::new(region(1), Incarnation::UNBORN);
+    us.lock(us.stripe_of(Slot::of(KEY))).advance_seen(&SlotRange::ALL, rest, at_ms(10).wall);
+    [false, true]
+        .into_iter()
+        .for_each(|is_member| us.update_matrix(|matrix| _ = matrix.set_member(region(2), is_member)));
+    send_all(&eu, &us, 20);
+    assert!(has_key(&us));
 }
