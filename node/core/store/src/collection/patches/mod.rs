@@ -153,17 +153,20 @@ impl Collection {
         }
     }
 
-    /// Takes back a fold whose result is missing here, if a whole copy still has its patches.
+    /// Takes back a fold if a whole copy still has its patches, and the result is missing here or may be wrong.
     fn unfold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let base = self.head.base;
-        let is_missing = base > Stamp::ZERO && self.head.is_partial() && !self.has_base();
+        // Agreement: a replica folds, and its primary gets an earlier patch of a newcomer before its own turn.
+        let is_outdated = witness.is_copy() && piece.head.resent > self.head.resent;
         let is_fold = || witness.is_copy() || witness.is_settled(base);
-        if is_missing
+        if base > Stamp::ZERO
+            && (is_outdated || self.head.is_partial() && !self.has_base())
             && self.members.shape == piece.shape
             && piece.begins_copy()
             && piece.has_unfolded(base)
             && is_fold()
         {
+            self.members.forget(b"");
             self.head.lack(base);
             (self.head.base, self.head.cleared) = (Stamp::ZERO, piece.head.cleared);
         }
