@@ -156,6 +156,14 @@ pub const FILL_TOKEN_VISITS: usize = 256;
 /// part in this many of their budget. Policy: the members are dropped.
 pub const KEPT_CREATIONS_SHARES: usize = 4;
 
+/// An evicted collection keeps unsent changes of this size, in bytes. They are copied in one hold of the lock. Policy:
+/// more are dropped, and the other regions lose the older members.
+pub const KEPT_CHANGE_BYTES_MAX: usize = 1 << 20;
+
+/// It does so while all hidden collections take less than one part in this many of the budget for tombstones, beside
+/// their entries. Policy: the same.
+pub const HIDDEN_BUDGET_SHARES: usize = 2;
+
 /// Tickets that the search for one victim handles, each in its own hold of a lock. Policy: the next value is evicted,
 /// however much it was used.
 pub const EVICTION_STEPS_MAX: usize = 1_024;
@@ -232,7 +240,7 @@ pub const CELL_SPAN: Duration = Duration::from_millis(10);
 pub(crate) const LIMITED_TOMBSTONE_BYTES_MIN: usize = 1 << 20;
 
 /// An expiry belongs to the creation of a collection, or to a hidden write, if it follows within this time.
-pub(crate) const CREATION_SPAN: Duration = Duration::from_secs(1);
+pub const CREATION_SPAN: Duration = Duration::from_secs(1);
 
 /// The streams of a stripe whose last reading is remembered. Policy: the oldest is forgotten, and a trim of that stream
 /// then also takes the entries that have arrived since.

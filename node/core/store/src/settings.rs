@@ -135,6 +135,8 @@ pub struct Settings {
     /// The parts of that which removed members and traces take.
     pub(super) removal_bytes: Apart<AtomicUsize>,
     pub(super) trace_bytes: AtomicUsize,
+    /// The memory of the hidden collections beside their entries, in bytes.
+    pub(super) hidden_bytes: Apart<AtomicUsize>,
     /// How many slots may hold values that a flush has ended.
     pub(super) sweeping: AtomicUsize,
     /// How many keys are noted whose values this node lacks.
@@ -192,6 +194,7 @@ impl Default for Settings {
             used_bytes: Apart::default(),
             tombstone_bytes: Apart::default(),
             removal_bytes: Apart::default(),
+            hidden_bytes: Apart::default(),
             trace_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
@@ -253,6 +256,11 @@ impl Settings {
     /// older node would end them.
     pub(super) fn takes_remainders(&self, now: Time) -> bool {
         self.without_remainders.are_gone(self.peers(), now) && !self.is_sabotaged(Sabotage::EndsDropped)
+    }
+
+    /// Returns whether a region knows neither remainders nor patches.
+    pub(super) fn is_older(&self, region: RegionId) -> bool {
+        self.without_remainders.regions.load(Relaxed) & bit(region) != 0
     }
 
     /// Returns the memory limit in bytes; zero means no limit.
@@ -406,7 +414,12 @@ impl Settings {
     /// Returns how many bytes traces may use.
     pub(super) fn trace_bytes_max(&self) -> usize {
         let least = TRACE_BYTES_MIN.min(self.max_memory().wrapping_sub(1) / 4);
-        (self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2)).max(least)
+        self.trace_share().max(least)
+    }
+
+    /// Returns the part of the budget that is reserved neither for tombstones nor for removed members.
+    fn trace_share(&self) -> usize {
+        self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2)
     }
 
     /// Returns how many bytes spared entries may use in any case.
@@ -417,8 +430,7 @@ impl Settings {
     /// Returns how many they may use now: the share of traces, as far as those and removed members leave it.
     pub(super) fn spared_bytes_max(&self) -> usize {
         let others = self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
-        let share = self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2);
-        share.saturating_sub(others).max(self.spared_bytes_min())
+        self.trace_share().saturating_sub(others).max(self.spared_bytes_min())
     }
 
     /// Sets the budget for tombstones and markers, in bytes.

@@ -160,6 +160,21 @@ impl<'e> Edit<'e> {
         if self.is_served { self.collection.members.view_at(self.now) } else { View::empty(self.shape) }
     }
 
+    /// As [`view`](Self::view), with the members that are hidden here. Other regions may serve them.
+    #[inline]
+    pub(crate) fn held(&self) -> View<'_> {
+        let Collection { head, members } = &*self.collection;
+        let is_hidden = || self.fetches && members.shape == self.shape && head.is_lacking();
+        if !self.is_served && is_hidden() { members.view() } else { self.view() }
+    }
+
+    /// Returns whether writes from the millisecond of this one may be missing here.
+    #[inline]
+    pub(crate) fn lacks_this_millisecond(&self) -> bool {
+        let head = &self.collection.head;
+        self.fetches && head.is_partial() && head.missing().max(head.dropped).unix_ms() >= self.stamp.time.unix_ms()
+    }
+
     /// Returns the stamp of the write. Earlier writes of the same script or transaction may have it, too.
     pub const fn stamp(&self) -> Stamp {
         self.stamp
@@ -167,7 +182,7 @@ impl<'e> Edit<'e> {
 
     /// Returns whether the origin of this write has last changed a member.
     pub fn is_own(&self, name: &[u8]) -> bool {
-        self.view().member(name).is_some_and(|member| member.stamp.origin == self.stamp.origin)
+        self.held().member(name).is_some_and(|member| member.stamp.origin == self.stamp.origin)
     }
 
     /// Returns whether other regions write to the key, too.

@@ -319,14 +319,14 @@ impl Members {
         if self.large.is_some() { time } else { changes.filter(|change| *change <= time).max().unwrap_or_default() }
     }
 
-    /// Returns the members that were changed after a time, if they fit into an entry.
-    pub(super) fn few_after(&self, time: Time) -> Option<Self> {
-        let mut kept = Self::new(self.shape);
+    /// Returns the members that were changed after a time, if they take at most so many bytes beside an entry.
+    pub(super) fn changed_after(&self, time: Time, bytes_max: usize) -> Option<Self> {
+        let mut kept = Self::touched_at(self.shape, self.touched);
         self.view().changes(&Place::default(), (time, 0), |members| {
             members.filter(|member| member.stamp.time > time).for_each(|member| _ = kept.set(member));
-            kept.large.is_none()
+            kept.bytes() <= bytes_max
         });
-        kept.large.is_none().then_some(kept)
+        (kept.bytes() <= bytes_max).then_some(kept)
     }
 
     /// Replaces what is known of a member. Returns whether it was live.

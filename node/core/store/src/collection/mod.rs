@@ -83,7 +83,7 @@ pub(crate) use self::{
     merge::{Merged, Verdict, Witness},
     order::Place,
     piece::{Content, Cut, Wanted},
-    remainder::Unsent,
+    remainder::{Room, Unsent},
     staged::{Fit, Staged},
 };
 pub use self::{

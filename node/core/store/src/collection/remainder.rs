@@ -36,16 +36,27 @@ pub(crate) struct Unsent {
     pub(crate) after: Time,
 }
 
+/// What a node can keep of the unsent changes of a collection that it evicts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    /// Whether a new or replaced collection keeps any. Another region has rarely more of it.
+    pub(crate) takes_creations: bool,
+    /// How many bytes those of an older one may take beside its entry.
+    pub(crate) bytes: usize,
+}
+
 impl Collection {
     /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
     /// `settled`, which is zero until a node that has started hears from all of them.
     ///
-    /// The later changes stay if they are few. A region that misses one of them could not serve its own copy any more.
-    /// Those of a new or replaced collection stay only if the graveyard `has_room`: another region has rarely more of it.
-    pub(crate) fn evict(&mut self, settled: Time, has_room: bool) {
-        let is_shared = has_room || self.head.has_older_part(settled);
+    /// The later changes stay if there is room. A region that misses one of them could not serve its own copy any more.
+    pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) {
+        let is_old = self.head.has_older_part(settled);
+        // The changes of another region are kept there.
+        let bytes_max = if is_old && self.head.has_unsent(unsent) { room.bytes } else { 0 };
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
-        let Some(kept) = is_shared.then(|| self.members.few_after(settled)).flatten() else {
+        let kept = (is_old || room.takes_creations).then(|| self.members.changed_after(settled, bytes_max));
+        let Some(kept) = kept.flatten() else {
             return self.drop_members();
         };
         // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
@@ -56,9 +67,9 @@ impl Collection {
         (head.lost, head.dropped, head.copied) = (head.lost.max(lost).max(head.cleared.time.next()), Time::ZERO, None);
     }
 
-    /// Returns whether an [eviction](Self::evict) would drop changes without which other regions lose their older part.
+    /// Returns whether an [eviction](Self::evict) needs room beside the entry, or else other regions lose their older part.
     pub(super) fn is_needed_elsewhere(&self, settled: Time) -> bool {
-        self.head.has_older_part(settled) && self.members.few_after(settled).is_none()
+        self.head.has_older_part(settled) && self.members.changed_after(settled, 0).is_none()
     }
 
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
@@ -94,22 +105,17 @@ impl Collection {
         sent.lacks.iter().for_each(|lacked| head.lack(lacked));
     }
 
-    /// Stops waiting for the missing writes, and serves the members after them, unless that would drop an unsent write.
-    /// The `stamp` makes feeds tell all regions. Returns whether it has stopped.
-    pub(crate) fn give_up_missing(&mut self, unsent: Unsent, stamp: Stamp) -> bool {
-        if self.would_drop(unsent, self.head.missing()) {
-            return false;
-        }
+    /// Stops waiting for the missing writes, and serves the members after them. The `stamp` makes feeds tell all regions.
+    pub(crate) fn give_up_missing(&mut self, stamp: Stamp) {
         self.drop_until(self.head.missing());
         self.serve_rest();
         self.resend(stamp);
-        true
     }
 
     /// Returns whether a remainder of this time would leave out an unsent write.
     ///
     /// A write stays: every region that misses it would have to drop all older members.
-    pub(super) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
+    pub(crate) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
         let Some(time) = self.parting(time).filter(|time| *time > after) else { return false };
         let is_dropped = |write: Stamp| write.origin.region() == region && after < write.time && write.time <= time;
         self.members.view().has_change(after, |member| member.has_write(is_dropped))
@@ -304,6 +310,11 @@ impl Head {
         let is_shared =
             self.born.time <= settled || self.dropped > Time::ZERO || was_remainder || self.latest.0.len() > 1;
         self.cleared.time <= settled && (is_shared || settled == Time::ZERO)
+    }
+
+    /// Returns whether one of the writes may be unsent.
+    pub(crate) fn has_unsent(&self, Unsent { region, after }: Unsent) -> bool {
+        self.latest.iter().any(|write| write.origin.region() == region && write.time > after)
     }
 
     /// Returns whether something is missing here, whether readers are served or not.

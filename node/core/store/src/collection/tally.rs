@@ -306,8 +306,15 @@ impl<'a> Tally<'a> {
     pub(super) fn last_across(&self, time: Time) -> Option<Time> {
         let begun =
             self.shares.iter().filter(|share| share.cells.starts().next().is_some_and(|first| first.time <= time));
-        let lasts = begun.filter_map(|share| if share.is_touched() { self.latest() } else { Some(share.last) });
-        lasts.map(|last| last.time).filter(|last| *last > time).max()
+        let lasts = begun.flat_map(|share| [Some(share.last), share.taken_until().and_then(|it| self.drain_after(it))]);
+        lasts.flatten().map(|last| last.time).filter(|last| *last > time).max()
+    }
+
+    /// Returns a stamp that no drain exceeds which has taken a state with this stamp. A drain empties the share of its
+    /// own primary, so the cells there are later.
+    fn drain_after(&self, taken: Stamp) -> Option<Stamp> {
+        let emptied = self.shares.iter().filter(|share| share.cells.starts().next() != Some(share.first));
+        emptied.map(Share::oldest).filter(|bound| *bound > taken).max().or_else(|| self.latest())
     }
 
     /// Returns the stamp of the latest plain write or removal.

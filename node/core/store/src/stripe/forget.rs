@@ -1,15 +1,18 @@
 //! Buries tombstones and markers in the [graveyard](crate::graveyard), and forgets them when they are due.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use clock::{Incarnation, Time};
 use node_protocol::slot::{Slot, SlotSet};
 
 use super::Stripe;
 use crate::{
-    collection::{Sharing, Stored},
+    collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
-    limits::{KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE},
+    limits::{
+        HIDDEN_BUDGET_SHARES, KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE,
+        SPARED_SIFTED_AT_ONCE,
+    },
     memory::{Entry, Handle},
     progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
@@ -90,17 +93,29 @@ impl Stripe {
         }
         let key = held.key().to_vec();
         if held.is_collection() {
-            let settled = (self.sharing(&key) == Sharing::Regions).then(|| self.settled(at.slot));
-            let has_room =
-                self.settings.tombstone_bytes() < self.settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES;
-            return self.change_collection(at, &key, |collection| match settled {
-                Some(settled) => collection.evict(settled, has_room),
+            let unsent = (self.sharing(&key) == Sharing::Regions).then(|| self.unsent_in(at.slot));
+            let room = self.room_for_changes();
+            return self.change_collection(at, &key, |collection| match unsent {
+                Some(unsent) => collection.evict(unsent, room),
                 None => collection.drop_members(),
             });
         }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);
         self.publish();
+    }
+
+    fn room_for_changes(&self) -> Room {
+        let budget = self.settings.tombstone_bytes_max();
+        let share = budget.min(self.settings.max_memory().wrapping_sub(1) / 2) / HIDDEN_BUDGET_SHARES;
+        let free = share.saturating_sub(self.settings.hidden_bytes.load(Relaxed));
+        let takes_creations = self.settings.tombstone_bytes() < budget / KEPT_CREATIONS_SHARES;
+        Room { takes_creations, bytes: free.min(KEPT_CHANGE_BYTES_MAX) }
+    }
+
+    /// Returns the writes to a slot that no other region may have.
+    pub(super) fn unsent_in(&self, slot: Slot) -> Unsent {
+        Unsent { region: self.hlc.origin().region(), after: self.settled(slot) }
     }
 
     /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
@@ -247,16 +262,16 @@ impl Stripe {
     /// collection that has only lost its last member, and for the changes that an eviction has kept of an older one.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
         let entry = Entry::at(&self.heap, handle);
-        let (own, settled) = (self.hlc.origin().region(), self.settled(grave.slot));
         let is_needed = |stored: &Stored<'_>| {
             let head = stored.head();
             if !head.is_lacking() {
                 return head.written() > head.cleared && stored.view().is_empty();
             }
+            let unsent = self.unsent_in(grave.slot);
             // The changes of another region are needed only if this one has to relay them.
-            let has_room = head.latest.iter().any(|write| write.origin.region() == own && write.time > settled)
+            let has_room = head.has_unsent(unsent)
                 || self.graveyard.spared_bytes() < self.share_of(self.settings.spared_bytes_min());
-            stored.view().len() + stored.removed() > 0 && head.has_older_part(settled) && has_room
+            stored.view().len() + stored.removed() > 0 && head.has_older_part(unsent.after) && has_room
         };
         let bytes = self.stored(entry).filter(is_needed).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {

@@ -14,8 +14,7 @@ impl Stripe {
     /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
     /// send one.
     pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
-        let waits = !self.is_overdue(slot, key, now);
-        waits.then(|| Unsent { region: self.hlc.origin().region(), after: self.settled(slot) })
+        (!self.is_overdue(slot, key, now)).then(|| self.unsent_in(slot))
     }
 
     /// Returns the time after which a third region may still bring what a collection lacks.
@@ -54,7 +53,7 @@ impl Stripe {
     }
 
     /// Makes a remainder of a collection that no region has completed, if it [hides](Self::hides_own_writes) writes of
-    /// this region. Returns whether it does.
+    /// this region. Returns whether it does. One that would lose unsent writes waits until each region was asked.
     ///
     /// A write stays: the missing ones may be lost for good, and then every region hides the later ones.
     pub(super) fn stop_waiting(&mut self, slot: Slot, handle: Handle) -> bool {
@@ -63,12 +62,17 @@ impl Stripe {
             return false;
         }
         let (key, newest) = (held.key().to_vec(), held.stamp());
-        let (at, stamp) = (self.address(slot, &key), self.issue(slot, newest, Time::ZERO));
-        let (unsent, mut has_stopped) = (Unsent { region: stamp.origin.region(), after: self.settled(slot) }, false);
-        self.change_collection(at, &key, |collection| has_stopped = collection.give_up_missing(unsent, stamp));
-        if has_stopped {
-            self.log_change(slot, Item::key(slot, at.hash, stamp));
+        let unsent = (!self.has_asked_all(slot, &key)).then(|| self.unsent_in(slot));
+        let mut open = self.open(slot, &key, Some(handle));
+        if unsent.is_some_and(|unsent| open.collection.would_drop(unsent, open.collection.head.missing())) {
+            // The end of its lack buries the entry again.
+            self.leave_open(open);
+            return true;
         }
+        let (at, stamp) = (self.address(slot, &key), self.issue(slot, newest, Time::ZERO));
+        open.collection.give_up_missing(stamp);
+        _ = self.store_open(at, &key, open, None);
+        self.log_change(slot, Item::key(slot, at.hash, stamp));
         true
     }
 

@@ -220,6 +220,11 @@ impl Stripe {
         lack.is_some_and(|lack| self.is_full_round(lack.attempts) || now > lack.since.after(2 * LACK_RETRY))
     }
 
+    /// Returns whether each region has had a turn to be asked for a key.
+    pub(super) fn has_asked_all(&self, slot: Slot, key: &[u8]) -> bool {
+        self.lacks.keys.get(&(slot, key.into())).is_some_and(|lack| self.is_full_round(lack.attempts))
+    }
+
     /// Returns whether so many attempts have given each region a turn.
     fn is_full_round(&self, attempts: u8) -> bool {
         u32::from(attempts) > self.settings.peers().count_ones()

@@ -14,6 +14,7 @@ use crate::{
 /// A collection before a merge.
 pub(super) struct Before {
     pub(super) gone: Stamp,
+    born: Stamp,
     greatest: Stamp,
     expiry: Option<Expiry>,
     /// Whether readers saw it.
@@ -25,7 +26,14 @@ impl Before {
     /// Returns the state of a collection with this head. Its key may have had no entry.
     pub(super) fn of(head: &Head, has_entry: bool, was_value: bool) -> Self {
         let was_lacking = has_entry && head.is_lacking();
-        Self { gone: head.gone, greatest: head.greatest(), expiry: head.expiry, was_value, was_lacking }
+        Self {
+            gone: head.gone,
+            born: head.born,
+            greatest: head.greatest(),
+            expiry: head.expiry,
+            was_value,
+            was_lacking,
+        }
     }
 }
 
@@ -56,7 +64,7 @@ impl Stripe {
             let head = &collection.head;
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
-        merged.is_regained |= self.may_copies_lack(&collection.head, before, merged, now);
+        merged.is_regained |= self.may_copies_lack(collection, before, merged, now);
         if self.may_stamp(at.slot) {
             self.correct_others(arrival, collection, before, merged);
         }
@@ -90,13 +98,21 @@ impl Stripe {
 
     /// Returns whether the nodes that copy this one may have dropped a collection that is served here now. They cannot
     /// ask for it.
-    fn may_copies_lack(&self, head: &Head, before: &Before, merged: &Merged, now: Time) -> bool {
+    fn may_copies_lack(&self, collection: &Collection, before: &Before, merged: &Merged, now: Time) -> bool {
+        let head = &collection.head;
         let is_kept_longer = || {
             has_passed(before.expiry, now) && !has_passed(head.expiry, now)
                 || before.expiry.is_some() && self.protects(head.expiry)
         };
-        // They forget a remainder that has no member.
-        let has_first_member = || head.dropped > Time::ZERO && !merged.stamps.is_empty();
+        // Each node forgets a collection without members in its own time. Mere changes cannot show that they are all.
+        let may_be_forgotten = || {
+            let is_scarce = || 2 * self.settings.tombstone_bytes() > self.settings.tombstone_bytes_max();
+            before.born > head.cleared
+                && before.born == head.born
+                && !collection.members.view().is_empty()
+                && (before.greatest.time <= self.settings.frontier() || is_scarce() && !collection.is_large())
+        };
+        let has_first_member = || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || may_be_forgotten());
         before.was_lacking && !head.is_lacking() || if before.was_value { is_kept_longer() } else { has_first_member() }
     }
 

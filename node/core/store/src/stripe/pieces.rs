@@ -263,7 +263,10 @@ impl Stripe {
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return Ok(Outcome::Stale) };
         let (head, is_news) = (stored.head(), !self.has_seen(at.slot, stamp));
         let is_known = head.latest.covers(stamp) || !is_news;
-        if is_known && (is_marker || stamp <= head.cleared) {
+        // Agreement: a region before 0.4.0 has got the patched string as a later value.
+        let is_overwritten =
+            stored.shape().is_patched() && stamp < head.top && self.settings.is_older(stamp.origin.region());
+        if is_known && (is_marker || stamp <= head.cleared) || is_overwritten {
             return Ok(Outcome::Stale);
         }
         let (top, is_string) = (head.top, stored.shape().is_string());

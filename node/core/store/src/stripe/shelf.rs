@@ -30,6 +30,8 @@ pub(super) struct Shelf {
     pub(super) folds: Folds,
     /// The memory of the large ones, in bytes.
     pub(super) bytes: usize,
+    /// The part of that which the hidden ones take.
+    pub(super) hidden_bytes: usize,
     /// What the removed members of all collections count for in the budget of tombstones, in bytes.
     pub(super) removed_bytes: usize,
     /// Keys with removed members, and a time that none of these exceeded when the key was added.
@@ -80,12 +82,20 @@ impl Shelf {
 
     pub(super) fn take(&mut self, number: u32) -> Box<Collection> {
         let large = self.large[number as usize].take().expect("an entry names a collection that is there");
-        self.bytes -= large.members.bytes() + size_of::<Collection>();
+        let bytes = large.members.bytes() + size_of::<Collection>();
+        self.bytes -= bytes;
+        if self.hidden_bytes > 0 && large.head.is_lacking() {
+            self.hidden_bytes -= bytes;
+        }
         large
     }
 
     pub(super) fn put(&mut self, number: u32, large: Box<Collection>) {
-        self.bytes += large.members.bytes() + size_of::<Collection>();
+        let bytes = large.members.bytes() + size_of::<Collection>();
+        self.bytes += bytes;
+        if large.head.is_lacking() {
+            self.hidden_bytes += bytes;
+        }
         self.large[number as usize] = Some(large);
     }
 

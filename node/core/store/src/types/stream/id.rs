@@ -3,6 +3,7 @@
 //! A region with peers only generates sequence numbers that end in its own id, in decimal: 2, 102, 202 in region 2. So
 //! two regions never generate the same id.
 
+use clock::Time;
 use node_protocol::resp::Reply;
 
 /// The distance between the sequence numbers of a region.
@@ -69,6 +70,12 @@ impl Id {
     /// that millisecond is ahead of the clock, a new primary would otherwise repeat the ids that it lacks.
     pub(super) fn leap(self, now_ms: u64) -> Self {
         Self { sequence: self.sequence.max(now_ms.saturating_mul(ENTRIES_PER_MS_MAX * REGION_STEP)), ..self }
+    }
+
+    /// Returns an id in the millisecond of a stamp's time, beyond those that writes with earlier stamps have counted up to.
+    pub(super) fn beyond(time: Time) -> Self {
+        let ms = time.unix_ms();
+        Self { ms, sequence: 0 }.leap(1 + time.ntp64().saturating_sub(Time::from_unix_ms(ms).ntp64()))
     }
 
     /// Returns the region that has generated the id, if one with peers has.

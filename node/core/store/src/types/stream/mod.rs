@@ -197,24 +197,19 @@ impl<'a> Entry<'a> {
 
 /// Adds an entry with these fields and values. Returns its id; `None` if none is left that is greater than the last.
 pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &'w [u8]>) -> Option<Id> {
-    let (last, region) = (Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
+    let (last, region) = (|| Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
     let id = match wanted {
-        NewId::Generated => {
-            let (now, clock) = (edit.time().unix_ms(), edit.clock().unix_ms());
-            // A predecessor's clock was ahead, and this write follows its stamp into the same millisecond.
-            let follows = last.ms == now && now > clock && region.is_none_or(|region| region == last.region())
-                || last.ms <= now && edit.follows_predecessor();
-            let last = if follows { last.max(Id { ms: now, sequence: 0 }) } else { last };
-            let may_lack_later = (last.ms > now || follows) && !edit.is_alone() && !edit.is_own(&entry_name(last));
-            if may_lack_later { last.leap(if follows { clock } else { now }) } else { last }.generate_after(now, region)
+        NewId::Generated => generate(edit, region),
+        NewId::Within(ms) => {
+            let held = Some(Stream(edit.held()).past().last).filter(|held| held.ms == ms);
+            held.unwrap_or_else(last).generate_after(ms, region).filter(|id| id.ms == ms)
         }
-        NewId::Within(ms) => last.generate_after(ms, region).filter(|id| id.ms == ms),
-        NewId::Given(id) => Some(id).filter(|id| *id > last),
+        NewId::Given(id) => Some(id).filter(|id| *id > last()),
     }?;
     let mut value = Bytes::default();
     if wanted == NewId::Generated && !edit.is_alone() {
         let top = &mut Bytes::within(TOP);
-        let previous = edit.view().value(top.number(edit.writer())).map(|id| Reader(id).id());
+        let previous = edit.held().value(top.number(edit.writer())).map(|id| Reader(id).id());
         let previous = previous.unwrap_or_else(|| {
             remove_idle_tops(edit);
             Id::MIN
@@ -227,6 +222,19 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     words.for_each(|word| _ = value.counted(word));
     edit.put(&*entry_name(id), &value);
     Some(id)
+}
+
+/// Returns an id that follows the clock. No entry has it, not even one that is hidden or missing here.
+#[inline]
+fn generate(edit: &Edit<'_>, region: Option<u64>) -> Option<Id> {
+    let (last, now, clock) = (Stream(edit.held()).past().last, edit.time().unix_ms(), edit.clock().unix_ms());
+    // A predecessor's clock was ahead, and this write follows its stamp into the same millisecond.
+    let follows = last.ms == now && now > clock && region.is_none_or(|region| region == last.region())
+        || last.ms <= now && edit.follows_predecessor();
+    let last = if follows { last.max(Id { ms: now, sequence: 0 }) } else { last };
+    let may_lack_later = (last.ms > now || follows) && !edit.is_alone() && !edit.is_own(&entry_name(last));
+    let last = if may_lack_later { last.leap(if follows { clock } else { now }) } else { last };
+    if edit.lacks_this_millisecond() { last.max(Id::beyond(edit.time())) } else { last }.generate_after(now, region)
 }
 
 /// Removes each `TOP` if all entries of its writer are gone, and cannot come back.

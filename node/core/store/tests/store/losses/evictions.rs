@@ -2,7 +2,7 @@
 
 use node_store::{EvictionPolicy, Intake, Seen, Store};
 
-use super::{Link, ask, evict, members, node, run, send_all, settle, settle_and_ask, tend};
+use super::{Link, ask, evict, forget_early, members, node, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{
     at_ms,
     nodes::{replica_among, transact},
@@ -271,6 +271,7 @@ fn members_after_a_write_that_its_region_has_evicted_in_a_cut_stay() {
         let (small, large) = (regions[0], regions[1]);
         run(large, "SADD {t}k old", 1);
         settle(&regions, 2);
+        small.settings().set_tombstone_budget(4_000);
         lost.iter().for_each(|line| _ = run(small, line, 5));
         evict(small, "{t}k", 6);
         run(large, "SADD {t}k later", 7);
@@ -336,4 +337,57 @@ fn hash_that_two_regions_count_in_stays_whole_although_one_evicts_it() {
     run(&eu, "HINCRBY k views 1", 9);
     let ms = settle_and_ask(&[&eu, &us], 10);
     assert_eq!([&us, &eu].map(|store| run(store, "HMGET k title views", ms)), [["home", "112"]; 2]);
+}
+
+#[test]
+fn hash_that_is_evicted_with_large_unsent_changes_loses_no_field() {
+    let many: Vec<_> = (0..2_000).map(|number| format!("{number} v")).collect();
+    for (fields, length) in [(many.join(" "), ":2001"), (format!("blob {}", "v".repeat(500_000)), ":2")] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        run(&us, "HSET h old 1 removed 1", 1);
+        settle(&[&us, &eu], 2);
+        let mut link = Link::new(&eu, &us, 4);
+        link.flow(4);
+        run(&eu, "HDEL h removed", 5);
+        run(&eu, &format!("HSET h {fields}"), 5);
+        evict(&eu, "h", 6);
+        link.flow(7);
+        assert_eq!([run(&us, "HLEN h", 8), run(&us, "HGET h old", 8)], [[length], ["1"]]);
+    }
+}
+
+#[test]
+fn unsent_changes_of_evicted_hashes_stay_within_their_share_and_give_it_back() {
+    let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    eu.settings().set_tombstone_budget(4 << 20);
+    for round in [0, 100] {
+        let keys: Vec<_> = (0..100).map(|number| format!("h{}", round + number)).collect();
+        keys.iter().for_each(|key| _ = run(&us, &format!("HSET {key} old 1"), round + 1));
+        settle(&[&us, &eu], round + 2);
+        let before = eu.settings().used_bytes();
+        for key in &keys {
+            run(&eu, &format!("HSET {key} blob {}", "v".repeat(100_000)), round + 10);
+            evict(&eu, key, round + 10);
+        }
+        assert!(eu.settings().used_bytes() < before + (2 << 20) + 100_000);
+        settle(&[&us, &eu], round + 20);
+        assert_eq!(run(&us, &format!("HLEN {}", keys[10]), round + 30), [":2"]);
+    }
+}
+
+#[test]
+fn replica_that_has_forgotten_an_empty_set_first_gets_the_next_member() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_among(&eu, 2);
+    let mut feed = Link::new(&eu, &replica, 0);
+    run(&us, "SADD {t}k a", 1);
+    settle(&[&us, &eu], 2);
+    run(&eu, "SREM {t}k a", 5);
+    run(&us, "SADD {t}k b", 6);
+    feed.flow(6);
+    forget_early(&replica, 7);
+    eu.settings().set_tombstone_budget(eu.settings().tombstone_bytes());
+    Link::new(&us, &eu, 8).flow(8);
+    feed.flow(9);
+    assert_eq!(members(&replica, 9), ["b"]);
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use clock::{Stamp, Time};
-use node_store::{Asker, EvictionPolicy, Store, Vocabulary};
+use node_store::{Asker, EvictionPolicy, Store, Vocabulary, limits::KEPT_CHANGE_BYTES_MAX};
 
 use super::{Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, tend};
-use crate::support::at_ms;
+use crate::support::{at_ms, nodes::transact};
 
 /// Returns three regions that hold what these commands write.
 fn regions(lines: &[&str]) -> [Store; 3] {
@@ -129,8 +129,7 @@ fn write_on_a_miss_keeps_an_increment_that_is_not_sent_yet() {
 #[test]
 fn writes_that_are_later_than_a_lost_one_stay() {
     let regions @ [large, small, _] = &regions(&["SADD {t}k old"]);
-    let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
-    run(small, &format!("SADD {{t}}k {}", many.join(" ")), 5);
+    run(small, &format!("SADD {{t}}k {}", "m".repeat(KEPT_CHANGE_BYTES_MAX)), 5);
     evict(small, "{t}k", 6);
     run(small, "SADD {t}k b", 7);
     run(large, "SADD {t}k a", 8);
@@ -235,4 +234,32 @@ fn remainder_takes_no_deleted_base_from_a_copy_that_is_repeated() {
     [50, 51].into_iter().for_each(|ms| Link::new(&large, &small, ms).deliver(&copy, at_ms(ms), || {}));
     let ms = settle_and_ask(&[&large, &small, &third], 60);
     assert_eq!([&large, &small].map(|store| run(store, "GET {t}log", ms)), [["new,"]; 2]);
+}
+
+#[test]
+fn string_that_was_patched_before_an_older_region_was_heard_is_the_same_there() {
+    let [new, _, old] = regions(&["SET k a"]);
+    run(&old, "DEL k", 4);
+    run(&new, "APPEND k b", 5);
+    let sent = [Link::new(&old, &new, 6), Link::new(&new, &old, 6)].map(|mut link| {
+        link.feed.set_vocabulary(Vocabulary::Collections);
+        (link.send(at_ms(6), usize::MAX).0, link)
+    });
+    sent.into_iter().for_each(|(batch, mut link)| link.deliver(&batch, at_ms(7), || {}));
+    assert_eq!([&new, &old].map(|store| run(store, "GET k", 8)), [["ab"]; 2]);
+}
+
+#[test]
+fn increments_after_a_lost_write_stay_although_an_earlier_one_was_drained() {
+    let regions @ [us, eu, _] = &regions(&["HSET h old 1"]);
+    run(eu, "HINCRBY h n 5", 4);
+    Link::new(eu, us, 5).flow(5);
+    assert_eq!(transact(us, &["HGET h n", "HDEL h n"], 6), ["5"]);
+    run(us, "HINCRBY h n 10", 7);
+    run(eu, &format!("HSET h lost {}", "v".repeat(KEPT_CHANGE_BYTES_MAX)), 8);
+    evict(eu, "h", 9);
+    Link::new(eu, us, 10).flow(10);
+    (11..14).for_each(|ms| _ = run(us, "HINCRBY h n 1", ms));
+    let ms = settle_and_ask(&regions.each_ref(), settle_and_ask(&regions.each_ref(), 20));
+    assert_eq!(regions.each_ref().map(|store| run(store, "HGET h n", ms)), [["3"]; 3]);
 }

@@ -1,9 +1,12 @@
 //! A consumer group gets every entry once, also if the entry returns after a restart or a failover.
 
 use clock::Time;
-use node_store::{Store, StoreOptions, limits::LAG_STEPS_MAX};
+use node_store::{
+    Store, StoreOptions,
+    limits::{KEPT_CHANGE_BYTES_MAX, LAG_STEPS_MAX},
+};
 
-use super::{Link, node, run, settle};
+use super::{Link, evict, node, run, settle};
 use crate::support::{at_ms, nodes::replica_among, options, origin, region};
 
 /// Returns the jobs that a consumer gets.
@@ -158,5 +161,21 @@ fn successor_repeats_no_id_of_a_primary_whose_clock_was_ahead() {
         add(&next, "new", 2_001);
         settle(&[&next, &eu], 6_000);
         assert_eq!([&next, &eu].map(|store| run(store, "XLEN jobs", 6_002)), [[":3"], [":3"]], "added at {added}");
+    }
+}
+
+#[test]
+fn entries_of_one_millisecond_all_stay_although_their_stream_is_evicted_in_between() {
+    for has_room in [true, false] {
+        let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+        run(&us, "XGROUP CREATE jobs all $ MKSTREAM", 1);
+        settle(&[&us, &eu], 2);
+        let jobs = ["a", "b", "c"].map(|job| job.repeat(if has_room { 1 } else { KEPT_CHANGE_BYTES_MAX }));
+        for job in &jobs {
+            add(&eu, job, 10);
+            Link::new(&eu, &us, 10).flow(10);
+            evict(&eu, "jobs", 10);
+        }
+        assert!(take(&us, 11) == jobs, "with room: {has_room}");
     }
 }
