@@ -260,7 +260,14 @@ impl<'a, 'o> Collection<'a, 'o> {
             history.are_strangers([older.region, batch.write.region], older.called)
                 && self.order.misses.may_evict(batch.write.region, self.key)
         };
-        if let Some(older) = older.find(|older| self.order.is_before(older, batch.write) && !may_be_unsent(older)) {
+        // An end that was forgotten in the absence of a region leaves the writes that this region brings later.
+        let is_brought = |older: &Operation| {
+            let written = if older.is_done() { older.returned } else { reading.at };
+            let is_unknown = |end| history.may_not_know((older.region, written), (batch.write.region, end));
+            batch.cleared.is_some_and(is_unknown)
+        };
+        let is_older = |it: &&Operation| self.order.is_before(it, batch.write) && !may_be_unsent(it) && !is_brought(it);
+        if let Some(older) = older.find(is_older) {
             return Err(("there is a gap beside an older batch".to_owned(), vec![older, batch.write, shown]));
         }
         let is_refilled = reading.read.is_some_and(|read| history.may_be_lost(read.region, read.called, read.returned));

@@ -4,6 +4,10 @@
 //! dropped the value, and must get it again. So at the end every node holds what the session's own region holds. And in
 //! that region an extension that comes in time finds the session.
 
+use std::time::Duration;
+
+use node_store::limits::CREATION_SPAN;
+
 use super::Finding;
 use crate::{
     history::{Action, History, Key, Kind, Operation, Outcome, RegionIndex},
@@ -30,7 +34,10 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
             let has_lost = || history.losses.iter().any(|loss| loss.region == home && loss.from <= next.returned);
             let may_doubt =
                 history.forgotten.contains(&key.number) || history.forgets_early && (key.is_typed || has_lost());
-            order.misses.is_at_risk(former.called) && (may_doubt || order.misses.may_evict(home, key))
+            // An extension succeeds for a collection that was written and evicted a moment ago.
+            let span = if key.is_typed { CREATION_SPAN + history.apart() } else { Duration::ZERO };
+            order.misses.is_at_risk(former.called.saturating_sub(span))
+                && (may_doubt || order.misses.may_evict(home, key))
                 || may_pass_for_deleted(former, next)
         };
         judge_touches(history, order.operations(key), home, may_be_dropped, &mut finding);

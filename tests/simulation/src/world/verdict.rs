@@ -119,6 +119,7 @@ impl World {
             world.check_frontier().is_ok()
                 && deleted.is_none_or(|deleted| world.has_arrived(deleted))
                 && world.are_equal(&keys)
+                && !keys.iter().any(|(key, name)| world.is_awaited_by_all(*key, name))
                 && world.check_greatest().is_ok()
                 && world.check_replicas(&keys).is_ok()
         };
@@ -175,6 +176,12 @@ impl World {
                 |region: &Region| region.evicts() && !is_fetching(region, name) && (!region.fills() || *expires >= 0);
             standing.iter().all(|(region, state)| state.as_ref().map_or_else(|| may_evict(region), |it| it == some))
         })
+    }
+
+    /// Returns whether all regions hide a key, and still ask each other for a missing part.
+    fn is_awaited_by_all(&self, key: Key, name: &[u8]) -> bool {
+        let mut regions = self.members().map(|at| &self.regions[at]);
+        regions.all(|region| is_fetching(region, name) && self.key_state(region, key, name).is_none())
     }
 
     /// Returns the state of a key at the primary of its slot.

@@ -4,12 +4,17 @@ use node_protocol::slot::Slot;
 use scenario::history::Kind;
 
 use super::{Keys, World};
-use crate::region::Region;
+use crate::region::{Process, Region};
 
 impl World {
     pub(in crate::world) fn check_replicas(&self, keys: &Keys) -> Result<(), String> {
         let mut regions = self.members().map(|place| &self.regions[place]).filter(|region| !region.evicts());
         regions.try_for_each(|region| self.check_replicas_of(region, keys))
+    }
+
+    /// Returns whether an expiry has passed by the clock of a node. A negative one never does.
+    fn has_passed_at(&self, process: &Process, expires: i64) -> bool {
+        u64::try_from(expires).is_ok_and(|ms| ms <= process.clock.at(self.now).wall.unix_ms())
     }
 
     fn check_replicas_of(&self, region: &Region, keys: &Keys) -> Result<(), String> {
@@ -23,8 +28,14 @@ impl World {
                 continue;
             }
             for (node, _) in map.replicas(shard) {
-                let found = self.key_state_at(&region.processes[region.index_of(node)], *key, name);
-                if found != held {
+                let replica = &region.processes[region.index_of(node)];
+                let found = self.key_state_at(replica, *key, name);
+                let has_expired = match (&held, &found) {
+                    (None, Some((.., expires))) => self.has_passed_at(primary, *expires),
+                    (Some((.., expires)), None) => self.has_passed_at(replica, *expires),
+                    _ => false,
+                };
+                if found != held && !has_expired {
                     let id = region.make.id;
                     return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
                 }
