@@ -1,0 +1,280 @@
+//! Applies the items that change a key, and finds out whether other regions have to get that key again.
+
+use clock::{Now, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{Intake, copy, deposed, full};
+use crate::{
+    collection::{Content, Piece},
+    feed::FeedItem,
+    memory::{Entry, HeapFull},
+    progress::Seen,
+    records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
+    stripe::{Sender, Source, Stripe},
+};
+
+impl Intake {
+    /// Applies a record, a part, a piece or a fill, as far as its reach and the memory allow.
+    pub(super) fn take_change_of_key(
+        &mut self,
+        stripe: &mut Stripe,
+        item: &FeedItem<'_>,
+        sender_seen: &Seen,
+        now: Now,
+        takes_additions: bool,
+    ) -> Result<(), HeapFull> {
+        let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
+        if is_foreign
+            && !stripe.prefixes.rules.is_empty()
+            && let Some((slot, key)) = item.slot().zip(item.key())
+            && stripe.prefixes.rule(key).deposed.is_some()
+            && deposed::undo(stripe, slot, key, item, now.wall)?
+        {
+            self.note_kept(slot, key);
+            self.count(Outcome::Refused);
+            return Ok(());
+        }
+        let outcome = match *item {
+            FeedItem::Record { slot, record } => {
+                let at = stripe.address(slot, record.key);
+                if !takes_additions && full::adds(stripe, at, &record) {
+                    self.pass_over(stripe, at, record.key);
+                    return Ok(());
+                }
+                if !self.whole.is_empty() {
+                    self.drop_if_ahead(stripe, at, record.key, record.stamp, record.state.kind());
+                }
+                // A marker does not say that the source has the members, or has had a later value.
+                let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
+                let has_more =
+                    || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
+                if record.state != State::Evicted || !has_more() {
+                    self.note_kept(slot, record.key);
+                }
+                let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
+                if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
+                    copy::make_way_for_old(stripe, at, record.key, record.stamp);
+                }
+                let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
+                let deletes_again = record.state == State::Tombstone
+                    && !stripe.is_news(slot, record.stamp)
+                    && stripe.find(at, record.key).is_some_and(is_value);
+                let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
+                let outcome = match if is_foreign {
+                    stripe.prefixes.rule(record.key).narrow(record, own)
+                } else {
+                    Some(record)
+                } {
+                    Some(record) => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
+                    None => Outcome::Refused,
+                };
+                if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
+                    stripe.note_answer(slot, &record);
+                }
+                if record.state == State::Evicted && outcome == Outcome::Applied {
+                    let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
+                    stripe.note_marker(slot, record.key, record.stamp, self.region.unwrap_or(unnamed), now.wall);
+                }
+                if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
+                    stripe.resend(at, now.wall);
+                } else if self.source == Source::Original && outcome == Outcome::Stale && stripe.is_welcoming() {
+                    // The original may be sending it again for a newcomer, and may fail before that has arrived.
+                    stripe.resends.add(slot, now.wall);
+                }
+                self.last_life = Some(record.stamp);
+                outcome
+            }
+            FeedItem::Part { part, .. } if is_foreign && !stripe.prefixes.rule(part.key).shares_parts() => {
+                Outcome::Refused
+            }
+            FeedItem::Part { slot, part } => self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall)?,
+            FeedItem::Piece { slot, piece } => {
+                self.take_piece(stripe, slot, &piece, sender_seen, now.wall, takes_additions)?
+            }
+            FeedItem::Fill { slot, fill } => {
+                self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
+                let at = stripe.address(slot, fill.key);
+                let apply = if is_foreign || self.has_taken { Stripe::accept_fill } else { Stripe::copy_fill };
+                return apply(stripe, at, &fill, now.wall);
+            }
+            _ => return Ok(()),
+        };
+        self.count(outcome);
+        Ok(())
+    }
+
+    /// Applies a part, and notes its key if the value is missing.
+    #[inline(never)]
+    fn take_part(&mut self, stripe: &mut Stripe, at: Address, part: &Part<'_>, now: Time) -> Result<Outcome, HeapFull> {
+        let holds_life = self.last_life.take() == Some(part.life);
+        let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
+        let outcome = match stripe.apply_part(at, part, now)? {
+            Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
+            outcome => outcome,
+        };
+        if outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp) {
+            stripe.note_lack(at, part, now);
+        }
+        Ok(outcome)
+    }
+
+    /// Applies a piece of a collection, or a marker in its place if the key takes no values from other regions.
+    #[inline(never)]
+    fn take_piece(
+        &mut self,
+        stripe: &mut Stripe,
+        slot: Slot,
+        piece: &Piece<'_>,
+        sender_seen: &Seen,
+        now: Time,
+        takes_additions: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let (at, own, rule) =
+            (stripe.address(slot, piece.key), stripe.hlc.origin().region(), stripe.prefixes.rule(piece.key));
+        if self.source == Source::Region && !rule.shares_values_with(own) {
+            let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
+            return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
+        }
+        let Some(content) = &piece.content() else { return Ok(Outcome::Refused) };
+        // The stamp of the piece may be that of a floor.
+        let written = content.head.written().max(content.head.cleared);
+        if self.source == Source::Original && written.time <= stripe.settings.frontier() {
+            copy::make_way_for_old(stripe, at, piece.key, written);
+        }
+        if !self.whole.is_empty() && content.begins_copy() {
+            self.drop_if_ahead(stripe, at, piece.key, written, Kind::Value);
+        }
+        let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
+        let (mut leaf, mut removals) = (Vec::new(), None);
+        if !takes_additions {
+            let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
+            removals = content.without_additions(held.and_then(|held| stripe.stored(held)), &mut leaf);
+            if removals.is_some() || staged.is_some() {
+                let is_absent = held.is_none();
+                self.pass_over(stripe, at, piece.key);
+                if is_absent {
+                    return Ok(Outcome::Stale);
+                }
+            }
+        }
+        let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
+        let scan = self.scanning.get(&slot);
+        let sender = Sender {
+            // The new owner of a slot may have ended what the giver repeats.
+            source: if self.has_taken { Source::Replica } else { self.source },
+            region: self.region,
+            seen,
+            row: sender_seen,
+            is_scanning: scan.is_some(),
+            told: scan.and_then(Option::as_ref),
+        };
+        let (content, staged) = (removals.as_ref().unwrap_or(content), staged.filter(|_| takes_additions));
+        let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
+        // A string that is newer than the piece may still be older than what the source has forgotten.
+        let is_same = |held: Entry<'_>| held.is_collection() || is_folded(held, content);
+        let held = || stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
+        if let Some(whole) = self.whole.get_mut(&slot).filter(|_| held().is_none_or(is_same)) {
+            // A source that lacks a collection cannot tell what it has lost of it, except to a region that returns.
+            let has_list = sender.told.is_some_and(|told| told.list.is_some());
+            let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
+            let is_partial = self.source != Source::Original && piece.is_unsure() && !is_judged;
+            if !is_partial || sender.told.is_some_and(|told| told.is_settled(piece.key)) {
+                whole.kept.insert(piece.key.into());
+                whole.partial.extend(is_partial.then(|| piece.key.into()));
+            }
+        }
+        let reveals_gap = match (self.source, outcome) {
+            (Source::Replica, Outcome::Applied) => {
+                let mut news = content.head.latest.iter().filter(|write| stripe.is_news(slot, *write)).peekable();
+                !self.is_unsent && (news.peek().is_none() || news.any(|write| may_be_passed(stripe, slot, write)))
+            }
+            // A collection that ends a member sends itself again. If it is unchanged, the piece was only a repetition.
+            (Source::Region, Outcome::Stale) if stripe.holds_collection(at, piece.key) == Some(false) => {
+                has_lost_to_forgotten(stripe, at, piece.key, written)
+            }
+            _ => false,
+        };
+        if reveals_gap {
+            stripe.resend(at, now);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
+    /// seen. It `deletes_again` if it is a delete that had arrived before, and has met a value.
+    #[inline]
+    fn reveals_gap(
+        &self,
+        stripe: &Stripe,
+        at: Address,
+        record: &Record<'_>,
+        outcome: Outcome,
+        deletes_again: bool,
+    ) -> bool {
+        let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
+        match (self.source, outcome) {
+            (Source::Replica, Outcome::Applied) => !self.is_unsent && may_be_passed(stripe, at.slot, record.stamp),
+            // The same record, returned to the giver of a slot that was copied before.
+            (Source::Original, Outcome::Applied) if self.is_move() => {
+                let origin = record.stamp.origin;
+                let is_own = origin.region() == stripe.hlc.origin().region();
+                is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
+            }
+            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
+                has_lost_to_forgotten(stripe, at, record.key, record.stamp)
+            }
+            // A delete that some regions have forgotten arrives a second time, after a newcomer's value.
+            (Source::Region, Outcome::Applied) => deletes_again,
+            _ => false,
+        }
+    }
+
+    /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
+    fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
+        if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
+            return false;
+        }
+        // A copy holds what its original holds.
+        self.source == Source::Original && !self.has_taken
+            || self.source_seen.as_ref().is_some_and(|(of, seen)| {
+                let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                // Any other value was evicted here, and would only take the place of another.
+                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
+                // The incarnation was forgotten here before a replica there returned its last records.
+                let base = stripe.seen().of(slot).base();
+                let is_untold = |to| to > base || to < record.stamp.time;
+                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
+                // A newcomer's older value has taken its place.
+                let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
+                let is_wanted = is_news
+                    || is_outlived()
+                    || is_late
+                    || is_listed
+                    || self.is_repair
+                    || stripe.lacks.contains(slot, record.key);
+                *of == slot && is_wanted && record.stamp.time > stripe.doubt_at(seen, slot, record.key)
+            })
+    }
+}
+
+/// Returns whether other regions may count a write as seen that a replica has returned. They may have got a watermark of
+/// its successor here, or have forgotten its incarnation. Neither holds for a recent write of another region, which a
+/// former primary has received during its hand-over.
+fn may_be_passed(stripe: &Stripe, slot: Slot, write: Stamp) -> bool {
+    write.origin.region() == stripe.hlc.origin().region() || write.time <= stripe.arrived(slot)
+}
+
+/// Returns whether an entry is the string that the patches of a piece were folded into.
+fn is_folded(held: Entry<'_>, sent: &Content<'_>) -> bool {
+    sent.shape.is_patched() && held.kind() == Kind::Value && sent.head.latest.iter().any(|it| it == held.stamp())
+}
+
+/// Returns whether a newcomer's write has lost against a record that some regions have forgotten by now.
+fn has_lost_to_forgotten(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp) -> bool {
+    let may_be_forgotten = |handle| {
+        let winner = Entry::at(&stripe.heap, handle).stamp();
+        winner > stamp
+            && (winner.time <= stripe.settings.frontier() || stripe.is_newcomer(at.slot, stamp.origin.region()))
+    };
+    stripe.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
+}
