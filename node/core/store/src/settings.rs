@@ -20,8 +20,8 @@ use super::{
 use crate::{
     cpu::Apart,
     limits::{
-        BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, SPARED_BUDGET_SHARES, STREAM_BLOCK_ENTRIES,
-        TRACE_BYTES_MIN,
+        BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, SPARED_BUDGET_SHARES,
+        STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN,
     },
     progress::Succession,
     ticks::{Ageing, UseClock},
@@ -409,6 +409,12 @@ impl Settings {
     pub(super) fn has_too_many_removals(&self) -> (bool, bool) {
         let (removals, most) = (self.removal_bytes.load(Relaxed), self.tombstone_bytes_max());
         (self.tombstone_bytes() > most && removals > most / BUDGET_SHARES, removals > most)
+    }
+
+    /// Returns how many more bytes hidden collections may take beside their entries; `None` if they exceed their share.
+    pub(super) fn hidden_room(&self) -> Option<usize> {
+        let budget = self.tombstone_bytes_max().min(self.max_memory().wrapping_sub(1) / 2);
+        (budget / HIDDEN_BUDGET_SHARES).checked_sub(self.hidden_bytes.load(Relaxed))
     }
 
     /// Returns how many bytes traces may use.

@@ -319,6 +319,16 @@ impl Members {
         if self.large.is_some() { time } else { changes.filter(|change| *change <= time).max().unwrap_or_default() }
     }
 
+    /// Keeps only the members that were [changed after](Self::changed_after) a time, if they fit. Returns whether they do.
+    pub(super) fn keep_changes(&mut self, time: Time, bytes_max: usize) -> bool {
+        if self.shape.is_patched() || self.has_any_until(time) {
+            return self.changed_after(time, bytes_max).map(|kept| self.become_these(kept)).is_some();
+        }
+        // A remainder is evicted again and again, so it is copied only into an entry.
+        self.changed_after(time, 0).into_iter().for_each(|kept| self.become_these(kept));
+        self.bytes() <= bytes_max
+    }
+
     /// Returns the members that were changed after a time, if they take at most so many bytes beside an entry.
     pub(super) fn changed_after(&self, time: Time, bytes_max: usize) -> Option<Self> {
         let mut kept = Self::touched_at(self.shape, self.touched);

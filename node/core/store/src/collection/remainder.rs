@@ -55,14 +55,12 @@ impl Collection {
         // The changes of another region are kept there.
         let bytes_max = if is_old && self.head.has_unsent(unsent) { room.bytes } else { 0 };
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
-        let kept = (is_old || room.takes_creations).then(|| self.members.changed_after(settled, bytes_max));
-        let Some(kept) = kept.flatten() else {
-            return self.drop_members();
-        };
         // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
         let missing = [head.gone.time, head.dropped, head.missing()];
         let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
-        self.members.become_these(kept);
+        if !((is_old || room.takes_creations) && self.members.keep_changes(settled, bytes_max)) {
+            return self.drop_members();
+        }
         head.lacks.0.retain(|lacked| lacked.time > settled);
         (head.lost, head.dropped, head.copied) = (head.lost.max(lost).max(head.cleared.time.next()), Time::ZERO, None);
     }

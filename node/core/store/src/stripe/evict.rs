@@ -2,13 +2,13 @@
 
 use clock::Time;
 
-use super::Stripe;
+use super::{Stripe, collections::number_in};
 use crate::{
-    collection::Sharing,
+    collection::{Collection, Sharing},
     events::Class,
     eviction::{Eviction, Evictor, Values},
     memory::{Entry, Handle},
-    records::{Address, Expiry},
+    records::{Address, Expiry, Kind},
     settings::Usage,
 };
 
@@ -43,8 +43,28 @@ impl Stripe {
             }
             self.evict(at, handle);
         }
+        if choice == Err(Eviction::NothingToDrop) && self.settings.hidden_room().is_none() && self.evict_hidden() {
+            return Eviction::Dropped;
+        }
         self.publish();
         choice.err().unwrap_or(Eviction::Dropped)
+    }
+
+    /// Drops the members of a large hidden collection. Returns whether that has made room.
+    #[cold]
+    fn evict_hidden(&mut self) -> bool {
+        if !self.settings.policy().evicts_any() {
+            return false;
+        }
+        let is_victim = |held: Entry<'_>| {
+            held.kind() == Kind::Evicted && number_in(held).is_some() && self.is_evictable(held.key())
+        };
+        let victim =
+            |slot| Some((slot, Entry::at(&self.heap, self.handles_where(slot, is_victim).pop()?).key().to_vec()));
+        let Some((slot, key)) = self.collections.hidden_slots().find_map(victim) else { return false };
+        let before = self.collections.bytes;
+        self.change_collection(self.address(slot, &key), &key, Collection::drop_members);
+        self.collections.bytes < before
     }
 
     /// Returns whether other regions would lose a collection if it were evicted here now.
@@ -87,6 +107,12 @@ impl Stripe {
     pub(super) fn note_new_value(&mut self, at: Address, handle: Handle) {
         self.vacancies.note(at);
         self.with_evictor(|evictor, values| evictor.note_new_value(values, at, handle));
+    }
+
+    /// Returns whether the policy may evict a key, whatever it holds. Such a key never has to wait.
+    #[cold]
+    pub(crate) fn is_evictable(&self, key: &[u8]) -> bool {
+        self.settings.policy().evicts_any() && self.prefixes.rule(key).is_evictable
     }
 
     /// Returns whether the policy may evict a value before it gets this expiry, and not afterwards.

@@ -1,6 +1,6 @@
 //! Buries tombstones and markers in the [graveyard](crate::graveyard), and forgets them when they are due.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 
 use clock::{Incarnation, Time};
 use node_protocol::slot::{Slot, SlotSet};
@@ -9,10 +9,7 @@ use super::Stripe;
 use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
-    limits::{
-        HIDDEN_BUDGET_SHARES, KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE,
-        SPARED_SIFTED_AT_ONCE,
-    },
+    limits::{KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE},
     memory::{Entry, Handle},
     progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
@@ -106,11 +103,11 @@ impl Stripe {
     }
 
     fn room_for_changes(&self) -> Room {
-        let budget = self.settings.tombstone_bytes_max();
-        let share = budget.min(self.settings.max_memory().wrapping_sub(1) / 2) / HIDDEN_BUDGET_SHARES;
-        let free = share.saturating_sub(self.settings.hidden_bytes.load(Relaxed));
-        let takes_creations = self.settings.tombstone_bytes() < budget / KEPT_CREATIONS_SHARES;
-        Room { takes_creations, bytes: free.min(KEPT_CHANGE_BYTES_MAX) }
+        let settings = &self.settings;
+        Room {
+            takes_creations: settings.tombstone_bytes() < settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES,
+            bytes: settings.hidden_room().unwrap_or(0).min(KEPT_CHANGE_BYTES_MAX),
+        }
     }
 
     /// Returns the writes to a slot that no other region may have.
@@ -273,7 +270,9 @@ impl Stripe {
                 || self.graveyard.spared_bytes() < self.share_of(self.settings.spared_bytes_min());
             stored.view().len() + stored.removed() > 0 && head.has_older_part(unsent.after) && has_room
         };
-        let bytes = self.stored(entry).filter(is_needed).map(|it| entry.key().len() + entry.length() + it.bytes());
+        let has_own_share = entry.kind() == Kind::Evicted && self.settings.hidden_room().is_some();
+        let size = |it: Stored<'_>| entry.key().len() + entry.length() + if has_own_share { 0 } else { it.bytes() };
+        let bytes = self.stored(entry).filter(is_needed).map(size);
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
                 let yields = entry.kind() == Kind::Evicted;

@@ -673,11 +673,11 @@ impl Stripe {
         if used != self.published_bytes {
             self.settings.used_bytes.fetch_add(used.wrapping_sub(self.published_bytes), Relaxed);
             self.published_bytes = used;
-            let hidden = self.collections.hidden_bytes;
-            if hidden != self.published_hidden_bytes {
-                self.settings.hidden_bytes.fetch_add(hidden.wrapping_sub(self.published_hidden_bytes), Relaxed);
-                self.published_hidden_bytes = hidden;
-            }
+        }
+        let hidden = self.collections.hidden_bytes;
+        if hidden != self.published_hidden_bytes {
+            self.settings.hidden_bytes.fetch_add(hidden.wrapping_sub(self.published_hidden_bytes), Relaxed);
+            self.published_hidden_bytes = hidden;
         }
         if tombstones != self.published_tombstone_bytes {
             let change = tombstones.wrapping_sub(self.published_tombstone_bytes);

@@ -116,6 +116,12 @@ impl Shelf {
         found.map(|number| number as u32)
     }
 
+    /// Returns the slots of the large collections that are hidden.
+    pub(super) fn hidden_slots(&self) -> impl Iterator<Item = Slot> {
+        let all = self.large.iter().zip(&self.homes).take_while(|_| self.hidden_bytes > 0);
+        all.filter(|(large, _)| large.as_ref().is_some_and(|it| it.head.is_lacking())).map(|(_, (slot, _))| *slot)
+    }
+
     pub(super) fn new_number(&mut self, home: (Slot, Database)) -> u32 {
         let number = self.vacant.pop().unwrap_or_else(|| {
             self.large.push(None);

@@ -35,12 +35,6 @@ impl Intake {
     }
 }
 
-/// Returns whether the policy may evict a key, whatever it holds. Such a key never has to wait.
-#[cold]
-pub(super) fn is_evictable(stripe: &Stripe, key: &[u8]) -> bool {
-    stripe.settings.policy().evicts_any() && stripe.prefixes.rule(key).is_evictable
-}
-
 /// Returns whether a record has a new value that makes no room.
 #[cold]
 pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {

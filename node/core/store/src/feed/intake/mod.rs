@@ -204,7 +204,7 @@ impl Intake {
                 let is_reported = self.source == Source::Region && stripe.is_observed();
                 let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
                 let takes_additions = !(is_full || item.slot().is_some_and(|slot| self.behind.contains(slot)))
-                    || item.key().is_some_and(|key| full::is_evictable(&stripe, key));
+                    || item.key().is_some_and(|key| stripe.is_evictable(key));
                 // Another region's fill is only a favour.
                 if has_room && takes_additions
                     || self.source != Source::Region

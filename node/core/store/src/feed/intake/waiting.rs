@@ -3,7 +3,7 @@
 use clock::Now;
 use node_protocol::slot::{Slot, SlotSet};
 
-use super::{Intake, full};
+use super::Intake;
 use crate::{
     feed::{FeedItem, OwnedItem, stage::Stage},
     memory::HeapFull,
@@ -67,7 +67,7 @@ impl Intake {
         self.apply_change(store, &passing, sender_seen, now, false)?;
         let is_full = store.make_room(now.wall).is_err() && self.lets_additions_wait(store);
         if is_full {
-            let waits = |(slot, key): &(Slot, &[u8])| !full::is_evictable(&store.lock(store.stripe_of(*slot)), key);
+            let waits = |(slot, key): &(Slot, &[u8])| !store.lock(store.stripe_of(*slot)).is_evictable(key);
             self.behind.extend(self.stages.iter().flat_map(Stage::open_keys).filter(waits).map(|(slot, _)| slot));
         }
         self.apply_stages(store, sender_seen, now, |stage| is_full || stage.is_due(now.wall))

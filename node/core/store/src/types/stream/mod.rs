@@ -201,7 +201,7 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     let id = match wanted {
         NewId::Generated => generate(edit, region),
         NewId::Within(ms) => {
-            let held = Some(Stream(edit.held()).past().last).filter(|held| held.ms == ms);
+            let held = Some(Stream(edit.held()).past().last).filter(|held| held.ms >= ms);
             held.unwrap_or_else(last).generate_after(ms, region).filter(|id| id.ms == ms)
         }
         NewId::Given(id) => Some(id).filter(|id| *id > last()),

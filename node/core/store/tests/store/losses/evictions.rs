@@ -391,3 +391,23 @@ fn replica_that_has_forgotten_an_empty_set_first_gets_the_next_member() {
     feed.flow(9);
     assert_eq!(members(&replica, 9), ["b"]);
 }
+
+#[test]
+fn unsent_changes_outlast_a_full_graveyard_and_give_way_to_a_lower_limit() {
+    let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    eu.settings().set_policy(EvictionPolicy::AllKeysLru);
+    eu.settings().set_tombstone_budget(1 << 20);
+    run(&us, "HSET h old 1", 1);
+    settle(&[&us, &eu], 2);
+    run(&eu, &format!("HSET h blob {}", "v".repeat(450_000)), 10);
+    evict(&eu, "h", 10);
+    (0..40_000).for_each(|number| _ = run(&eu, &format!("DEL {{h}}{number}"), 11));
+    assert!(eu.counters().forgotten_early > 0);
+    Link::new(&eu, &us, 20).flow(20);
+    assert_eq!(run(&us, "HLEN h", 20), [":2"]);
+
+    let before = eu.settings().used_bytes();
+    eu.settings().set_max_memory(1 << 20);
+    _ = eu.make_room(at_ms(21).wall);
+    assert!(eu.settings().used_bytes() < before - 450_000);
+}

@@ -246,7 +246,8 @@ fn string_that_was_patched_before_an_older_region_was_heard_is_the_same_there() 
         (link.send(at_ms(6), usize::MAX).0, link)
     });
     sent.into_iter().for_each(|(batch, mut link)| link.deliver(&batch, at_ms(7), || {}));
-    assert_eq!([&new, &old].map(|store| run(store, "GET k", 8)), [["ab"]; 2]);
+    Link::new(&new, &old, 8).flow(8);
+    assert_eq!([&new, &old].map(|store| run(store, "GET k", 8)), [["b"]; 2]);
 }
 
 #[test]
