@@ -153,7 +153,7 @@ pub const FILL_TOKEN_GRACE: Duration = Duration::from_secs(60);
 pub const FILL_TOKEN_VISITS: usize = 256;
 
 /// The marker of a collection that no other region has got yet keeps its members, while tombstones take less than one
-/// part in this many of their budget. Policy: the members are dropped.
+/// part in this many of their budget, and hidden collections of their share. Policy: the members are dropped.
 pub const KEPT_CREATIONS_SHARES: usize = 4;
 
 /// An evicted collection keeps unsent changes of this size, in bytes. They are copied in one hold of the lock. Policy:

@@ -411,10 +411,19 @@ impl Settings {
         (self.tombstone_bytes() > most && removals > most / BUDGET_SHARES, removals > most)
     }
 
-    /// Returns how many more bytes hidden collections may take beside their entries; `None` if they exceed their share.
+    /// Returns how many bytes hidden collections take beside their entries.
+    pub(super) fn hidden_bytes(&self) -> usize {
+        self.hidden_bytes.load(Relaxed)
+    }
+
+    /// Returns how many they may take.
+    pub(super) fn hidden_bytes_max(&self) -> usize {
+        self.tombstone_bytes_max().min(self.max_memory().wrapping_sub(1) / 2) / HIDDEN_BUDGET_SHARES
+    }
+
+    /// Returns how many of those are free; `None` if they take more.
     pub(super) fn hidden_room(&self) -> Option<usize> {
-        let budget = self.tombstone_bytes_max().min(self.max_memory().wrapping_sub(1) / 2);
-        (budget / HIDDEN_BUDGET_SHARES).checked_sub(self.hidden_bytes.load(Relaxed))
+        self.hidden_bytes_max().checked_sub(self.hidden_bytes())
     }
 
     /// Returns how many bytes traces may use.

@@ -36,13 +36,13 @@ pub(crate) struct Unsent {
     pub(crate) after: Time,
 }
 
-/// What a node can keep of the unsent changes of a collection that it evicts.
+/// How many bytes the unsent changes of an evicted collection may take beside its entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
-    /// Whether a new or replaced collection keeps any. Another region has rarely more of it.
-    pub(crate) takes_creations: bool,
-    /// How many bytes those of an older one may take beside its entry.
-    pub(crate) bytes: usize,
+    /// For one that [has an older part](Head::has_older_part) in other regions.
+    pub(crate) of_older: usize,
+    /// For a new or replaced one; `None` if not even its entry keeps any. Another region has rarely more of it.
+    pub(crate) of_new: Option<usize>,
 }
 
 impl Collection {
@@ -51,14 +51,14 @@ impl Collection {
     ///
     /// The later changes stay if there is room. A region that misses one of them could not serve its own copy any more.
     pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) {
-        let is_old = self.head.has_older_part(settled);
-        // The changes of another region are kept there.
-        let bytes_max = if is_old && self.head.has_unsent(unsent) { room.bytes } else { 0 };
+        let room = if self.head.has_older_part(settled) { Some(room.of_older) } else { room.of_new };
+        // Another region keeps its own changes.
+        let room = room.map(|bytes| if self.head.has_unsent(unsent) { bytes } else { 0 });
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
         // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
         let missing = [head.gone.time, head.dropped, head.missing()];
         let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
-        if !((is_old || room.takes_creations) && self.members.keep_changes(settled, bytes_max)) {
+        if !room.is_some_and(|bytes| self.members.keep_changes(settled, bytes)) {
             return self.drop_members();
         }
         head.lacks.0.retain(|lacked| lacked.time > settled);
@@ -307,7 +307,8 @@ impl Head {
         let was_remainder = self.is_lacking() && self.lost > self.cleared.time.next();
         let is_shared =
             self.born.time <= settled || self.dropped > Time::ZERO || was_remainder || self.latest.0.len() > 1;
-        self.cleared.time <= settled && (is_shared || settled == Time::ZERO)
+        let is_foreign = |write: Stamp| write > self.cleared && write.origin.region() != self.top.origin.region();
+        self.cleared.time <= settled && (is_shared || settled == Time::ZERO) || self.latest.iter().any(is_foreign)
     }
 
     /// Returns whether one of the writes may be unsent.

@@ -104,10 +104,10 @@ impl Stripe {
 
     fn room_for_changes(&self) -> Room {
         let settings = &self.settings;
-        Room {
-            takes_creations: settings.tombstone_bytes() < settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES,
-            bytes: settings.hidden_room().unwrap_or(0).min(KEPT_CHANGE_BYTES_MAX),
-        }
+        let free = settings.hidden_room().unwrap_or(0);
+        let takes_new = settings.tombstone_bytes() < settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES;
+        let of_new = (settings.hidden_bytes_max() / KEPT_CREATIONS_SHARES).saturating_sub(settings.hidden_bytes());
+        Room { of_older: free.min(KEPT_CHANGE_BYTES_MAX), of_new: takes_new.then(|| of_new.min(KEPT_CHANGE_BYTES_MAX)) }
     }
 
     /// Returns the writes to a slot that no other region may have.

@@ -411,3 +411,16 @@ fn unsent_changes_outlast_a_full_graveyard_and_give_way_to_a_lower_limit() {
     _ = eu.make_room(at_ms(21).wall);
     assert!(eu.settings().used_bytes() < before - 450_000);
 }
+
+#[test]
+fn large_set_that_is_created_and_evicted_in_a_cut_costs_the_other_side_no_member() {
+    let many: Vec<_> = (0..500).map(|number| number.to_string()).collect();
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    settle(&[&us, &eu], 2);
+    run(&eu, "DEL {t}k", 5);
+    run(&us, "SADD {t}k concurrent", 6);
+    run(&eu, &format!("SADD {{t}}k {}", many.join(" ")), 7);
+    evict(&eu, "{t}k", 8);
+    let ms = settle_and_ask(&[&us, &eu], 10);
+    assert_eq!(run(&us, "SCARD {t}k", ms), [":501"]);
+}
