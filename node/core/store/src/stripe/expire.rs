@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use clock::Time;
+use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::Slot;
 
 use super::{Stripe, fields::has_expired_fields};
@@ -111,7 +111,11 @@ impl Stripe {
     /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet, and a
     /// primary in a cluster may have been replaced without knowing it.
     pub(super) fn is_alone(&self) -> bool {
-        !self.settings.has_peers() && self.owned.is_none() && self.seen().origins().next().is_none()
+        let own = self.hlc.origin();
+        // A snapshot brings the earlier incarnations of this node.
+        let is_own = |origin: Origin| origin.region() == own.region() && own.incarnation() != Incarnation::UNBORN;
+        let is_former = |origin| is_own(origin) && !self.settings.has_known_peers();
+        !self.settings.has_peers() && self.owned.is_none() && self.seen().origins().all(is_former)
     }
 
     /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,
