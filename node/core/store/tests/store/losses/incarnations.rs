@@ -217,9 +217,7 @@ fn node_that_gets_the_base_before_it_learns_of_a_removal_doubts_nothing_at_the_r
     ["{t}key", "{t}other"].into_iter().for_each(|key| evict(&eu, key, 6));
     let rest = Origin::new(region(1), Incarnation::UNBORN);
     us.lock(us.stripe_of(Slot::of(KEY))).advance_seen(&SlotRange::ALL, rest, at_ms(10).wall);
-    [false, true]
-        .into_iter()
-        .for_each(|is_member| us.update_matrix(|matrix| _ = matrix.set_member(region(2), is_member)));
+    [false, true].into_iter().for_each(|is_member| us.update_matrix(|matrix| matrix.set_member(region(2), is_member)));
     send_all(&eu, &us, 20);
     assert!(has_key(&us));
 }
