@@ -52,6 +52,7 @@ fn main() -> Result<()> {
         let rules: String =
             (0..5_000).map(|it| format!("[[prefix]]\nstarts_with = '{start}{it}:'\nhome = 'elsewhere'\n")).collect();
         let node = LoneNode::start(&wrapper, &rules)?;
+        node.connect()?;
         Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
         println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
     }
