@@ -197,14 +197,11 @@ impl<'a> Entry<'a> {
 
 /// Adds an entry with these fields and values. Returns its id; `None` if none is left that is greater than the last.
 pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &'w [u8]>) -> Option<Id> {
-    let (last, region) = (|| Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
+    let region = edit.is_shared().then(|| region_of(edit));
     let id = match wanted {
         NewId::Generated => generate(edit, region),
-        NewId::Within(ms) => {
-            let held = Some(Stream(edit.held()).past().last).filter(|held| held.ms >= ms);
-            held.unwrap_or_else(last).generate_after(ms, region).filter(|id| id.ms == ms)
-        }
-        NewId::Given(id) => Some(id).filter(|id| *id > last()),
+        NewId::Within(ms) => Stream(edit.held()).past().last.generate_after(ms, region).filter(|id| id.ms == ms),
+        NewId::Given(id) => Some(id).filter(|id| *id > Stream(edit.view()).past().last),
     }?;
     let mut value = Bytes::default();
     if wanted == NewId::Generated && !edit.is_alone() {
