@@ -60,6 +60,13 @@ impl Store {
         self.evict_down_to(limit, now)
     }
 
+    /// Makes room at the cost of a hidden collection, if those exceed their share. Returns whether it has.
+    fn evict_hidden(&self) -> bool {
+        self.settings.policy().evicts_any()
+            && self.settings.hidden_room().is_none()
+            && (0..self.stripes()).any(|index| self.lock(index).evict_hidden())
+    }
+
     #[cold]
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
         self.sweep_flushed_down_to(limit);
@@ -89,7 +96,8 @@ impl Store {
                 Eviction::Spared => steps += EVICTION_STEPS_MAX / EVICTION_SPARED_MAX,
                 Eviction::NothingToDrop => hopeless |= 1 << index,
             }
-            if hopeless.count_ones() as usize == self.stripes() {
+            drop(stripe);
+            if hopeless.count_ones() as usize == self.stripes() && !self.evict_hidden() {
                 return Err(OutOfMemory);
             }
         }

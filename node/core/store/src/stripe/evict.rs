@@ -43,19 +43,15 @@ impl Stripe {
             }
             self.evict(at, handle);
         }
-        if choice == Err(Eviction::NothingToDrop) && self.settings.hidden_room().is_none() && self.evict_hidden() {
-            return Eviction::Dropped;
-        }
         self.publish();
         choice.err().unwrap_or(Eviction::Dropped)
     }
 
     /// Drops the members of a large hidden collection. Returns whether that has made room.
+    ///
+    /// Other regions may need those members, so call it only if no stripe has a value to evict.
     #[cold]
-    fn evict_hidden(&mut self) -> bool {
-        if !self.settings.policy().evicts_any() {
-            return false;
-        }
+    pub(crate) fn evict_hidden(&mut self) -> bool {
         let is_victim = |held: Entry<'_>| {
             held.kind() == Kind::Evicted && number_in(held).is_some() && self.is_evictable(held.key())
         };
