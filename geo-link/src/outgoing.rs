@@ -144,7 +144,7 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
             Err(_) => return Err(Disconnect::Dial("cannot connect in time".to_owned())),
         };
         sender.set_complete(self.region.has_everything());
-        sender.set_traces(self.region.store.settings().has_traces());
+        sender.set_traces(self.region.store.may_trace_evictions());
         sender.set_claim(self.region.store.claim());
         sender.set_withheld(self.region.host.withholds(), self.region.now());
         Ok(stream)

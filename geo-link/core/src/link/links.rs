@@ -212,12 +212,10 @@ impl<E> Links<E> {
         Ok(Welcomed { id, wish, displaced })
     }
 
-    /// Lets a sender yield after a long cut, if either end has forgotten early.
+    /// Lets a sender yield after a long cut, if either end has evicted and forgotten early.
     fn give_precedence(&mut self, store: &Store, hello: &Hello, now: Now) {
         let lags = |region| now.wall.since(store.seen_of_unheard(region, Time::ZERO)) > YIELD_FROM_LAG;
-        let would_relay_doubt = store.settings().has_traces()
-            && store.counters().evicted > 0
-            && self.peers.keys().any(|other| !lags(*other));
+        let would_relay_doubt = store.may_trace_evictions() && self.peers.keys().any(|other| !lags(*other));
         if (hello.has_traces || would_relay_doubt) && lags(hello.region()) {
             self.refill.put_last(hello.region(), would_relay_doubt, now.monotonic);
         }

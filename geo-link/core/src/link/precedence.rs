@@ -1,4 +1,4 @@
-//! After a long cut, a region that has forgotten early *yields* to the others.
+//! After a long cut, a region that has evicted and forgotten early *yields* to the others.
 //!
 //! Its slots would come whole, with traces that look the same for a delete and for an eviction. They would put keys in
 //! doubt here, and its watermarks would cover values that it no longer has. So its streams wait, and the other regions

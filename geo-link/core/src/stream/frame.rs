@@ -168,7 +168,7 @@ pub struct Hello {
     /// How long it may be silent until its first watermark, if that is longer than usual; else zero. In whole
     /// milliseconds.
     pub patience: Duration,
-    /// Whether it has forgotten something early, which another region may still lack.
+    /// Whether it has traces that may stand for evicted values.
     pub has_traces: bool,
 }
 

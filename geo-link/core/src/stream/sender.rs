@@ -340,7 +340,7 @@ impl Sender {
         self.is_complete = is_complete;
     }
 
-    /// Sets whether the next greeting says that this node has forgotten something early.
+    /// Sets whether the next greeting says that this node has traces that may stand for evicted values.
     pub const fn set_traces(&mut self, has_traces: bool) {
         self.has_traces = has_traces;
     }

@@ -612,11 +612,6 @@ impl Settings {
         self.used_bytes.load(Relaxed)
     }
 
-    /// Returns whether something was forgotten that another region may not have seen.
-    pub fn has_traces(&self) -> bool {
-        self.trace_bytes.load(Relaxed) > 0
-    }
-
     /// Returns the bytes that tombstones, markers, removed members and traces use.
     pub fn tombstone_bytes(&self) -> usize {
         self.tombstone_bytes.load(Relaxed)

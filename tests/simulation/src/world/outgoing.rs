@@ -149,7 +149,7 @@ impl World {
         let inbound = self.inbound[end.region][end.index].as_ref();
         end.inbox = Inbox::new(FRAME_BYTES_MAX);
         end.stream.sender.set_complete(inbound.is_some_and(|inbound| inbound.links.has_everything(&process.store)));
-        end.stream.sender.set_traces(process.store.settings().has_traces());
+        end.stream.sender.set_traces(process.store.may_trace_evictions());
         end.stream.sender.set_claim(process.store.claim());
         end.stream.handle_connected(process.clock.at(self.now));
         self.drive_outgoing(id);

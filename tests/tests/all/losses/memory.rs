@@ -157,9 +157,13 @@ fn region_that_evicts_beyond_its_budget_during_a_cut_costs_the_large_ones_nothin
         small.until_result(&["EXISTS", "shared:499"], &1)?;
         set_all(far, "shared", 500, "later")?;
         set_all(large, "filler", 30_000, &job(0))?;
-        until("the cut is long, and the small region has forgotten early", || {
+        // So the large region has traces too, but only of deletes.
+        let gone: Vec<_> = (0..10_000).map(|number| format!("{{gone}}:{number}")).collect();
+        gone.chunks(100).try_for_each(|keys| anyhow::Ok(redis::cmd("DEL").arg(keys).exec(&mut large.connect()?)?))?;
+        until("the cut is long, and both regions have forgotten early", || {
             let is_long = far.status()?.links.incoming.iter().all(|link| link.lag_seconds.is_some_and(|lag| lag > 6.0));
-            Ok((is_long && !small.run::<String>(&["INFO"])?.contains("meridian_forgotten_early:0")).then_some(()))
+            let infos = small.run::<String>(&["INFO"])? + &large.run::<String>(&["INFO"])?;
+            Ok((is_long && !infos.contains("meridian_forgotten_early:0")).then_some(()))
         })?;
         set_state("small", "up")?;
         until("the small region is the first to connect", || {

@@ -60,6 +60,11 @@ impl Store {
         self.evict_down_to(limit, now)
     }
 
+    /// Returns whether some traces may stand for evicted values, which other regions still hold.
+    pub fn may_trace_evictions(&self) -> bool {
+        self.settings.trace_bytes.load(Relaxed) > 0 && self.counters().evicted > 0
+    }
+
     /// Makes room at the cost of a hidden collection, if those exceed their share. Returns whether it has.
     fn evict_hidden(&self) -> bool {
         self.settings.policy().evicts_any()

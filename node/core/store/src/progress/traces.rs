@@ -111,6 +111,11 @@ impl Traces {
         self.writers & UNKNOWN != 0
     }
 
+    /// Returns whether a write of this region may have a trace.
+    pub(crate) const fn may_have_writes_of(&self, region: RegionId) -> bool {
+        self.writers & (UNKNOWN | 1 << region.number()) != 0
+    }
+
     /// Adds the trace of a record that was written at this time.
     pub(crate) fn add(&mut self, trace: Trace, time: Time) {
         (self.latest, self.writers) = (self.latest.max(time), self.writers | trace.writer);

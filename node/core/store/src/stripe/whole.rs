@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::Stripe;
@@ -208,8 +208,10 @@ impl Stripe {
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
         self.inherit_absent(slot, &told.known, source == Source::Original);
-        let has_missed = |(origin, time): (_, Time)| {
-            origin != self.hlc.origin() && self.seen.at(slot, origin) < time.min(told.traces.latest)
+        let has_missed = |(origin, time): (Origin, Time)| {
+            origin != self.hlc.origin()
+                && told.traces.may_have_writes_of(origin.region())
+                && self.seen.at(slot, origin) < time.min(told.traces.latest)
         };
         let is_needed = source == Source::Original || seen.iter().any(has_missed);
         if is_needed && self.inherit_traces(slot, told) && source != Source::Original {

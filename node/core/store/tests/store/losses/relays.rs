@@ -2,7 +2,7 @@
 
 use node_store::Store;
 
-use super::{Link, ask, evict, members, node, run, settle};
+use super::{Link, ask, evict, forget_early, members, node, run, settle};
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
@@ -50,4 +50,29 @@ fn answer_with_a_write_of_a_third_region_brings_the_rest_of_its_change() {
     Link::new(&asia, &eu, 11).flow(11);
     ask(&us, &eu, 12);
     assert_eq!(run(&us, "MGET {t}a {t}b", 12), ["new", "new"]);
+}
+
+#[test]
+fn region_takes_over_no_traces_of_writes_that_it_has_seen() {
+    let [large, small, far] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&large, &small, &far], 0);
+    run(&large, "SET {t}k v", 5);
+    Link::new(&large, &small, 5).flow(5);
+    evict(&small, "{t}k", 6);
+    forget_early(&small, 7);
+    run(&small, "SET {t}other v", 8);
+    let before = large.settings().tombstone_bytes();
+    Link::new(&small, &large, 9).flow(9);
+    assert_eq!(large.settings().tombstone_bytes(), before);
+}
+
+#[test]
+fn only_a_region_that_has_evicted_may_have_traces_of_evictions() {
+    let [large, small] = [1, 2].map(|id| node(id, 2, 100));
+    run(&large, "DEL {t}gone", 5);
+    run(&small, "SET {t}k v", 5);
+    evict(&small, "{t}k", 6);
+    assert!(!small.may_trace_evictions());
+    [&large, &small].into_iter().for_each(|region| forget_early(region, 7));
+    assert_eq!([&large, &small].map(Store::may_trace_evictions), [false, true]);
 }
