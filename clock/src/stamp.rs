@@ -217,6 +217,12 @@ impl Stamp {
     /// Below every stamp that is ever issued: the floor of a slot that never discarded a tombstone.
     pub const ZERO: Self = Self { time: Time::ZERO, origin: Origin(1 << Incarnation::BITS) };
 
+    /// Returns the greatest stamp with this time.
+    #[inline]
+    pub fn last_at(time: Time) -> Self {
+        Self { time, origin: Origin::from_bits(u16::MAX).expect("the last region has every incarnation") }
+    }
+
     /// Returns the ten bytes, big-endian, so that they sort as the stamps do.
     pub fn to_bytes(self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];

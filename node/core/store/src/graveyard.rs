@@ -6,15 +6,6 @@
 //! so a record that might be the deleted one is refused from then on. An early drop costs cache misses, never a wrong
 //! answer, and the memory for deletes is bounded, however long a link stays cut.
 //!
-//! The frontier is that of the node, and says nothing about a slot that is still being copied to it, or has just been.
-//! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
-//! yet to arrive. A slot that moves here waits until it is owned, and until the frontier has passed that moment by a
-//! margin.
-//!
-//! The frontier does not cover the last records of an incarnation that was cut short either, which only this node may
-//! have. So when an incarnation ends, or a record arrives behind the frontier, forgetting waits until all regions have
-//! heard this node again.
-//!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!
 //! The graveyard is a queue in the order of arrival, with 8 bytes per grave. Graves name keys by hash, as in the log.
@@ -28,13 +19,10 @@
 
 use std::collections::VecDeque;
 
-use clock::{Stamp, Time};
-use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use clock::Stamp;
+use node_protocol::slot::Slot;
 
-use super::{
-    progress::SeenTable,
-    records::{Address, KeyHash},
-};
+use super::records::{Address, KeyHash};
 
 /// What an entry takes of its slot's table on average, in bytes.
 const BUCKET_BYTES: usize = 8;
@@ -61,7 +49,7 @@ impl Grave {
 }
 
 /// The tombstones and markers that wait to be forgotten.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Graveyard {
     queue: VecDeque<Grave>,
     /// The graves that were spared, each with the size of its entry, and the sum of these sizes.
@@ -71,43 +59,13 @@ pub(super) struct Graveyard {
     turned: usize,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
-    /// Per slot, the latest forgotten stamps: see [`doubt`](crate::progress::doubt).
-    pub(super) forgotten: SeenTable,
-    /// Per slot, how far it has had the regions that were no members: see [`known`](crate::progress::Known).
-    pub(super) absent: SeenTable,
-    /// Other regions may lack records above the first time, until the frontier has passed the second.
-    unsent: (Time, Time),
-    /// Slots that were taken over. The frontier says nothing about them until it has passed this time.
-    taken: (SlotSet, Time),
 }
 
 impl Graveyard {
-    pub(super) fn new(slots: SlotRange) -> Self {
-        Self {
-            queue: VecDeque::new(),
-            spared: VecDeque::new(),
-            spared_bytes: 0,
-            turned: 0,
-            entry_bytes: 0,
-            forgotten: SeenTable::new(slots.clone()),
-            absent: SeenTable::new(slots),
-            unsent: (Time::MAX, Time::ZERO),
-            taken: (SlotSet::new(), Time::ZERO),
-        }
-    }
-
     /// Drops all graves, after their entries were removed.
     pub(super) fn empty(&mut self) {
         (self.queue, self.entry_bytes) = (VecDeque::new(), 0);
         (self.spared, self.spared_bytes) = (VecDeque::new(), 0);
-    }
-
-    /// Lowers all times to `limit` at most.
-    pub(super) fn lower(&mut self, limit: Time) {
-        self.forgotten.lower(limit);
-        self.absent.lower(limit);
-        self.unsent.1 = self.unsent.1.min(limit);
-        self.taken.1 = self.taken.1.min(limit);
     }
 
     /// Returns the bytes that count against the budget.
@@ -172,27 +130,5 @@ impl Graveyard {
         if self.queue.capacity() > 64 && self.queue.len() < self.queue.capacity() / 4 {
             self.queue.shrink_to(self.queue.capacity() / 2);
         }
-    }
-
-    /// Notes that other regions may lack records above a time, until the frontier has passed `until`.
-    pub(super) fn note_unsent(&mut self, above: Time, until: Time, frontier: Time) {
-        let (before, former_until) = self.unsent;
-        self.unsent = (if frontier > former_until { above } else { above.min(before) }, until.max(frontier));
-    }
-
-    /// Returns whether no [unsent](Self::note_unsent) record may lie at or under a time.
-    pub(super) fn is_sent(&self, time: Time, frontier: Time) -> bool {
-        time <= self.unsent.0 || frontier > self.unsent.1
-    }
-
-    /// Notes slots that were taken over. The frontier says nothing about them until it has passed `until`.
-    pub(super) fn note_taken(&mut self, mut slots: SlotSet, until: Time, frontier: Time) {
-        self.taken(frontier).into_iter().for_each(|before| slots.add(before));
-        self.taken = (slots, until);
-    }
-
-    /// Returns the slots that the frontier says nothing about yet.
-    pub(super) fn taken(&self, frontier: Time) -> Option<&SlotSet> {
-        (frontier <= self.taken.1).then_some(&self.taken.0)
     }
 }

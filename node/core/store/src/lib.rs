@@ -25,11 +25,13 @@
 //! turns       which workers may still write by a former routing
 //! records     what is stored and sent, and which of two versions wins
 //! progress    how far each node has seen the others
+//! news        whether a reader waits for the next change
+//! ticks       the clock by which uses of keys are ordered
+//! settings    what an operator may change, and totals of all stripes
+//! knowledge   what the slots of a stripe have seen and forgotten
 //! types       how the types of Redis are written as members; one layer with the next
 //! collection  keys with members: their forms, and how they merge
 //! memory      the heap, the tables, the log and their counts
-//! ticks       the clock by which uses of keys are ordered
-//! settings    what an operator may change, and totals of all stripes
 //! eviction    which value gives way
 //! tracking    which clients are told of a change
 //! events      what has happened to a key, for keyspace notifications
@@ -53,8 +55,10 @@ mod feed;
 mod fills;
 mod graveyard;
 pub mod keyspace;
+mod knowledge;
 pub mod limits;
 mod memory;
+mod news;
 mod node;
 mod prefix_map;
 mod progress;

@@ -14,7 +14,7 @@ use std::sync::{
 use clock::{RegionId, Time};
 
 use super::{
-    memory::News,
+    news::News,
     records::{Sabotage, bit},
 };
 use crate::{

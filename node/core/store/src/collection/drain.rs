@@ -10,7 +10,7 @@ use clock::{Stamp, Time};
 
 use super::{
     Collection, Content, Stored,
-    head::{Stamps, just_before, just_under, last_at},
+    head::{Stamps, just_before, just_under},
     leaf::{self, Leaf, Member},
     members::Members,
     order::{Place, Shape},
@@ -73,7 +73,8 @@ impl Collection {
     fn cleared_by_drain(&self, stamp: Stamp, arrived: Time) -> Stamp {
         // A cell may have grown at its primary, and a remainder has not shown its older part.
         let settled = arrived.min(just_before(self.members.oldest_counted().min(stamp.time)));
-        let cleared = if settled == Time::ZERO || self.head.is_partial() { Stamp::ZERO } else { last_at(settled) };
+        let cleared =
+            if settled == Time::ZERO || self.head.is_partial() { Stamp::ZERO } else { Stamp::last_at(settled) };
         // Only a trim stands for the entries that it has ended, and only a base for the writes before it.
         cleared.max(latest_trim(self.members.view())).max(self.head.base).min(just_under(stamp))
     }

@@ -9,7 +9,7 @@ use super::{
     Collection, Unsent,
     drain::{self, Reading},
     ending::Ending,
-    head::{Head, just_under, last_at},
+    head::{Head, just_under},
     leaf::Member,
     members::Members,
     name::Name,
@@ -522,7 +522,7 @@ impl<'e> Edit<'e> {
         let (collection, under) = (&mut *self.collection, just_under(self.stamp));
         if collection.head.is_lacking() && !stays_hidden {
             // Later writes are here or on their way, and stay.
-            let dropped = collection.head.lacks.greatest().max(last_at(collection.head.lost));
+            let dropped = collection.head.lacks.greatest().max(Stamp::last_at(collection.head.lost));
             collection.clear(dropped.min(under));
             collection.head.serve_after(Time::ZERO);
             collection.head.is_anew = true;

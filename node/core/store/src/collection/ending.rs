@@ -18,10 +18,7 @@
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
-use super::{
-    coding::{Reader, put_number, put_stamp},
-    head::last_at,
-};
+use super::coding::{Reader, put_number, put_stamp};
 use crate::records::Expiry;
 
 const EXPIRES: u8 = 8;
@@ -84,7 +81,7 @@ impl Ending {
 
     /// Returns the stamp up to which the expiry ends the field.
     pub(super) fn end(&self) -> Option<Stamp> {
-        Some(self.stamp.max(last_at(last_time_of(self.expiry?))))
+        Some(self.stamp.max(Stamp::last_at(last_time_of(self.expiry?))))
     }
 }
 

@@ -193,7 +193,7 @@ impl Head {
     pub(crate) fn is_lacking(&self) -> bool {
         // A write that replaces its key has the same time as what it clears.
         self.lacks.iter().any(|lacked| lacked.time > self.dropped)
-            || self.lost > self.dropped && last_at(self.lost) > self.cleared
+            || self.lost > self.dropped && Stamp::last_at(self.lost) > self.cleared
     }
 
     /// Returns the time before which a node cannot do with changes alone; zero if there is none.
@@ -433,16 +433,11 @@ pub(super) fn read_place(bytes: &mut Reader<'_>) -> Option<Place> {
 pub(super) fn just_under(stamp: Stamp) -> Stamp {
     match Origin::from_bits(stamp.origin.bits() - 1) {
         Ok(origin) => Stamp { origin, ..stamp },
-        Err(_) => last_at(just_before(stamp.time)),
+        Err(_) => Stamp::last_at(just_before(stamp.time)),
     }
 }
 
 /// Returns the time that comes just before this one.
 pub(super) const fn just_before(time: Time) -> Time {
     Time::from_ntp64(time.ntp64().saturating_sub(1))
-}
-
-/// Returns the greatest stamp with this time.
-pub(crate) fn last_at(time: Time) -> Stamp {
-    Stamp { time, origin: Origin::from_bits(u16::MAX).expect("the last region has every incarnation") }
 }

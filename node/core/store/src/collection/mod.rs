@@ -78,7 +78,7 @@ pub(crate) use self::{
     drain::Reading,
     edit::Sharing,
     ending::Expiries,
-    head::{Head, last_at},
+    head::Head,
     members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
     order::Place,
@@ -174,7 +174,7 @@ impl Collection {
         if head.base <= stamp {
             head.base = Stamp::ZERO;
         }
-        if head.dropped > Time::ZERO && last_at(head.dropped) <= stamp {
+        if head.dropped > Time::ZERO && Stamp::last_at(head.dropped) <= stamp {
             head.dropped = Time::ZERO;
         }
         if head.expiry_stamp <= stamp {

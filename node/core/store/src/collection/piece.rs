@@ -16,7 +16,7 @@ use clock::{Stamp, Time};
 use super::{
     Stored,
     coding::{Reader, put_number},
-    head::{Head, just_under, last_at, read_place, write_place},
+    head::{Head, just_under, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
     merge::Witness,
     order::{Place, Shape},
@@ -396,7 +396,7 @@ impl Cut<'_> {
         let gone = match is_all {
             true if self.is_whole || self.is_concerned => head.gone,
             // The consumer may still hold the expiry of a predecessor that was forgotten here.
-            false if has_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
+            false if has_creation && self.is_concerned => head.gone.min(Stamp::last_at(self.settled)),
             _ => Stamp::ZERO,
         };
         // The writes that a remainder leaves out still have to reach the consumer.

@@ -20,7 +20,7 @@ use clock::{Origin, RegionId, Stamp, Time};
 
 use super::{
     Collection,
-    head::{Head, just_before, last_at},
+    head::{Head, just_before},
     leaf::Member,
     merge::{Merged, Witness},
     order::Place,
@@ -182,7 +182,7 @@ impl Collection {
         let has_all = || piece.begins_copy() && has_no_older() && !self.members.view().is_empty();
         let joins = (dropped == sent.dropped || dropped <= settled && has_all())
             && !self.members.has_any_until(dropped)
-            && last_at(dropped) > head.cleared;
+            && Stamp::last_at(dropped) > head.cleared;
         if joins {
             head.serve_after(dropped);
         }
@@ -270,7 +270,7 @@ impl Collection {
             Some(time) => {
                 self.lack_until(time);
                 (self.head.dropped, self.head.copied) = (Time::ZERO, None);
-                self.members.drop_until(last_at(time));
+                self.members.drop_until(Stamp::last_at(time));
             }
         }
     }
@@ -343,7 +343,7 @@ impl Head {
 
     /// Returns the time up to which the copy with the head `sent` leaves out something that has not ended here.
     pub(super) fn dropped_by(&self, sent: &Self) -> Time {
-        if last_at(sent.dropped) > self.cleared { sent.dropped } else { Time::ZERO }
+        if Stamp::last_at(sent.dropped) > self.cleared { sent.dropped } else { Time::ZERO }
     }
 
     /// Notes that everything after a time is here. What is missing up to then stays noted, since only a source that has
@@ -367,7 +367,7 @@ impl Head {
     /// Ends what a remainder leaves out, for a node that knows no remainders.
     pub(super) fn end_dropped(&mut self) {
         if self.dropped > Time::ZERO {
-            (self.cleared, self.is_anew) = (self.cleared.max(last_at(self.dropped)), true);
+            (self.cleared, self.is_anew) = (self.cleared.max(Stamp::last_at(self.dropped)), true);
             self.serve_after(Time::ZERO);
         }
     }

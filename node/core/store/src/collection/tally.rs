@@ -25,7 +25,7 @@ use super::{
     cells::Cell,
     coding::{Reader, put_counted, put_stamp},
     ending::{self, Ending},
-    head::{just_under, last_at},
+    head::just_under,
     leaf::Member,
     order::Shape,
     share::Share,
@@ -183,7 +183,7 @@ impl<'a> Tally<'a> {
     /// Returns the sum of what began after a time.
     #[cold]
     pub(super) fn sum_after(mut self, shape: Shape, time: Time) -> Option<Amount> {
-        self.clear(last_at(time));
+        self.clear(Stamp::last_at(time));
         self.sum(shape)
     }
 

@@ -111,7 +111,7 @@ impl Context<'_> {
         let is_withheld = |region| !stripe.prefixes.rule(entry.key()).shares_values_with(region);
         entry.kind() == Kind::Value
             && self.other_region().is_some_and(is_withheld)
-            && stripe.is_behind_frontier(slot, time)
+            && stripe.knowledge.is_behind_frontier(slot, time)
             && (time <= since.at(origin) || since.at(origin) <= self.matrix.birth(origin))
     }
 
@@ -153,7 +153,7 @@ impl Context<'_> {
         if is_copy || self.vocabulary < Vocabulary::Collections {
             return 0;
         }
-        emit(&FeedItem::SlotSeen { slot, seen: stripe.seen_in_full(slot, self.matrix) })
+        emit(&FeedItem::SlotSeen { slot, seen: stripe.knowledge.seen_in_full(slot, self.matrix) })
     }
 
     /// Returns whether the fill that an item of the log names was dropped before it was sent, and the consumer may hold

@@ -83,7 +83,7 @@ impl Lane {
     pub(super) fn update_minima(&mut self, stripe: &Stripe, context: &Context<'_>) -> bool {
         let is_outdated = context.reports_others() && self.minima.0 != stripe.seen().version();
         if is_outdated {
-            self.minima = (stripe.seen().version(), context.minima(stripe.seen(), stripe.hlc.origin()));
+            self.minima = (stripe.seen().version(), context.minima(stripe.seen(), stripe.origin()));
         }
         is_outdated
     }
@@ -92,7 +92,7 @@ impl Lane {
     pub(super) fn settle(&mut self, stripe: &mut Stripe, least: Time) -> Time {
         let time = stripe.watermark(least);
         self.caught_up = stripe.settings.frontier();
-        (self.watermark, self.round) = (Some(Stamp { time, origin: stripe.hlc.origin() }), None);
+        (self.watermark, self.round) = (Some(Stamp { time, origin: stripe.origin() }), None);
         time
     }
 
@@ -230,7 +230,9 @@ impl Lane {
     ///
     /// Call it when everything is sent. The scans then carry no record.
     pub(super) fn queue_unreported(&mut self, stripe: &Stripe, told: &Seen, seen: &mut SeenTable) {
-        if std::mem::replace(&mut self.scans_arrived, stripe.scans_arrived) == stripe.scans_arrived {
+        if std::mem::replace(&mut self.scans_arrived, stripe.knowledge.scans_arrived())
+            == stripe.knowledge.scans_arrived()
+        {
             return;
         }
         let minima = seen.minima_in(stripe.slots());
@@ -244,7 +246,7 @@ impl Lane {
     /// The records that were dropped on arrival left only a reset item in the log, and the ring may have dropped that.
     pub(super) fn queue_under_floor(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
         let minima = seen.minima_in(stripe.slots());
-        let highest = stripe.tables.iter().map(|table| table.floor.stamp().time).max().unwrap_or_default();
+        let highest = stripe.tables.iter().map(|table| table.floor.time).max().unwrap_or_default();
         for origin in stripe.seen().origins().filter(|origin| is_sent(*origin) && minima.at(*origin) < highest) {
             let is_under = |slot| seen.at(slot, origin) < stripe.floor(slot).time;
             self.queue_newer(stripe.seen(), seen, &minima, origin, is_under);

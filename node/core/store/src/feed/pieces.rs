@@ -93,7 +93,7 @@ impl Jobs {
 
 impl Epoch {
     fn of(stripe: &Stripe, slot: Slot, head: &Head) -> Self {
-        let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.has_seen(slot, named));
+        let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.knowledge.has_seen(slot, named));
         Self { born: head.born, gone: head.gone, dropped: head.dropped, is_whole }
     }
 }
@@ -159,13 +159,16 @@ impl Context<'_> {
         let is_forgotten = from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole);
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
         // Beside a dead region, the consumer may have forgotten the key early. Only a copy can show that nothing is missing.
-        let is_stalled = || self.other_region().is_some() && self.now.wall.since(stripe.arrived(slot)) > STALLED_AFTER;
+        let is_stalled =
+            || self.other_region().is_some() && self.now.wall.since(stripe.knowledge.arrived(slot)) > STALLED_AFTER;
         let is_doubted = held.head.born.time >= from && stored.removed() <= CREATION_REMOVALS_MAX && is_stalled();
         let is_whole =
             is_forgotten || is_doubted || is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
-        let is_unvouched =
-            || (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from) && stripe.arrived(slot) == Time::ZERO;
+        let is_unvouched = || {
+            (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from)
+                && stripe.knowledge.arrived(slot) == Time::ZERO
+        };
         // Agreement: a region returns, and the log names changes that were evicted behind the frontier.
         let is_lost = from <= held.head.lost && held.head.is_partial();
         let bytes = if is_whole || is_lost || is_unvouched() { self.emit_seen(stripe, slot, emit) } else { 0 };
@@ -191,7 +194,7 @@ impl Context<'_> {
             // An origin sends the records of its predecessors before its own watermark.
             let mut seen = since.with(|of, time| Some(if time > self.matrix.birth(of) { time } else { Time::ZERO }));
             seen.clone().iter().for_each(|(of, time)| seen.advance(all_of(of.region()), time));
-            stripe.forgotten(slot).doubt(&seen) == Time::ZERO
+            stripe.knowledge.forgotten(slot).doubt(&seen) == Time::ZERO
         };
         if self.is_blank(since) {
             Standing::Blank
@@ -216,8 +219,8 @@ impl Context<'_> {
         job: &mut Job,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> (usize, bool) {
-        let has_forgotten_early = stripe.has_forgotten_early(slot);
-        let knows_consumer = || stripe.known_of(slot, self.consumer.region()) > Time::ZERO;
+        let has_forgotten_early = stripe.knowledge.has_forgotten_early(slot);
+        let knows_consumer = || stripe.knowledge.known_of(slot, self.consumer.region()) > Time::ZERO;
         let cut = Cut {
             wanted: &job.wanted,
             from: &job.next,
@@ -228,11 +231,12 @@ impl Context<'_> {
             ends_only_seen: !has_forgotten_early && (self.vocabulary == Vocabulary::All || !knows_consumer()),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
-            knows_forgotten: job.standing == Standing::Abreast && head.lost <= stripe.table(slot).floor.lost(),
+            knows_forgotten: job.standing == Standing::Abreast
+                && head.lost <= stripe.knowledge.floor_parts(slot).lost(),
             is_local: self.other_region().is_none(),
             is_current: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
-            arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
+            arrived: &|| stripe.knowledge.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };
         let mut bytes = self.piece.borrow_mut();
         let rest = cut.write(stored, head, &mut bytes);

@@ -29,7 +29,7 @@ impl Lane {
     /// Begins a round, or ends it if everything in it is sent.
     pub(super) fn continue_round(&mut self, stripe: &mut Stripe, seen: &SeenTable, now: Time) {
         let mut round = self.round.take().unwrap_or_else(|| {
-            let watermark = Stamp { time: stripe.watermark(now), origin: stripe.hlc.origin() };
+            let watermark = Stamp { time: stripe.watermark(now), origin: stripe.origin() };
             Round { watermark, end: stripe.log.end(), slots: None }
         });
         if self.position >= round.end {

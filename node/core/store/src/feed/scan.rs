@@ -118,7 +118,7 @@ impl Lane {
         }
         let mut looks = 0;
         // A region that has joined since then has brought older removals, which may be forgotten by now.
-        let has_all = stripe.welcomes_until.is_none_or(|until| until < self.caught_up);
+        let has_all = stripe.knowledge.has_welcomed_before(self.caught_up);
         let is_sent = scan.step(stripe, context, if has_all { self.caught_up } else { Time::ZERO }, &mut looks, emit);
         self.jobs.take_over(context);
         let has_forgotten =
@@ -129,7 +129,7 @@ impl Lane {
         }
         if has_just_sent && has_forgotten && !self.jobs.is_empty() {
             // All keys were named, so the forgotten ones end in this run, and not after the large collections.
-            emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.forgotten(scan.slot) });
+            emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.knowledge.forgotten(scan.slot) });
         }
         if !is_sent || !self.jobs.is_empty() {
             self.scan = Some(scan);
@@ -149,7 +149,7 @@ impl Lane {
             }
         }
         if has_forgotten {
-            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
+            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.knowledge.forgotten(slot) });
         }
         seen.join(slot, &claimed);
         emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
@@ -165,7 +165,7 @@ impl Scan {
         // records that replaced theirs.
         let mut sent_since = since.clone();
         sent_since.advance(context.consumer, Time::MAX);
-        let known = stripe.seen().origins().chain(stripe.heard.origins()).chain([context.consumer]);
+        let known = stripe.seen().origins().chain(stripe.knowledge.heard().origins()).chain([context.consumer]);
         for origin in known.filter(|origin| context.is_the_consumers(*origin, slot)) {
             since.advance(origin, Time::MAX);
         }
@@ -173,8 +173,8 @@ impl Scan {
         // node that learns of it later must still find the records that it lacks.
         let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
         // Succession: this node resigns, its predecessor returns a late watermark, and its successor has not got that.
-        let (own, promised) = (stripe.hlc.origin(), context.promised_max(stripe));
-        let passed_on = promised.max(stripe.birth).max(stripe.table(slot).latest());
+        let (own, promised) = (stripe.origin(), context.promised_max(stripe));
+        let passed_on = promised.max(stripe.knowledge.birth()).max(stripe.table(slot).latest());
         let limited =
             |origin: Origin, time: Time| if origin.region() == own.region() { time.min(passed_on) } else { time };
         let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then(|| limited(origin, time)));
@@ -185,12 +185,12 @@ impl Scan {
         }
         // For a silent origin, records heard ahead of its last watermark count as well: they may already be forgotten
         // here.
-        let mut reached = stripe.heard.of(slot);
+        let mut reached = stripe.knowledge.heard().of(slot);
         reached.join(&seen);
         let floor = stripe.floor(slot).time;
         if floor > Time::ZERO && floor <= seen.base() {
             // The origin of what was forgotten may no longer be listed, and this node may never have heard its record.
-            reached.advance(stripe.rest(), floor);
+            reached.advance(stripe.knowledge.rest(), floor);
         }
         let origins = since.iter().chain(reached.iter()).map(|(origin, _)| origin);
         let is_behind = |origin| reached.listed(origin).is_some_and(|reached| since.at(origin) < reached);
@@ -206,8 +206,8 @@ impl Scan {
             Stage::Surveying(Survey { began: stripe.log.end(), keys: BTreeSet::new(), bytes: 0 })
         };
         let position = stripe.scan_start(slot);
-        let known = stripe.known(slot);
-        let is_due = known.absent().next().is_some() || stripe.has_forgotten_early(slot);
+        let known = stripe.knowledge.known(slot);
+        let is_due = known.absent().next().is_some() || stripe.knowledge.has_forgotten_early(slot);
         let telling = Telling { known, is_due, told: None };
         let mut scan =
             Self { slot, stage, position, whole: false, since: sent_since, low, seen, held_back: 0, telling };
@@ -227,7 +227,7 @@ impl Scan {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
-        (is_reset || self.low < table.floor.stamp().time || lacks_fills || is_resent)
+        (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
             && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
@@ -351,14 +351,16 @@ fn tell_traces(
     emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
 ) {
     // Traces that were given up are replaced by none.
-    let (none, floor) = (Traces::default(), &stripe.table(slot).floor);
-    let Some(traces) = stripe.traces(slot).or_else(|| (*is_due || told.is_some()).then_some(&none)) else { return };
-    let mut untraced = floor.untraced();
-    if stripe.traces(slot).is_none() {
-        untraced.stamp = untraced.stamp.max(floor.stamp());
+    let none = Traces::default();
+    let Some(traces) = stripe.knowledge.traces(slot).or_else(|| (*is_due || told.is_some()).then_some(&none)) else {
+        return;
+    };
+    let mut untraced = stripe.knowledge.floor_parts(slot).untraced();
+    if stripe.knowledge.traces(slot).is_none() {
+        untraced.stamp = untraced.stamp.max(stripe.floor(slot));
     }
     let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
-    let list = stripe.list(slot).filter(|_| has_returned);
+    let list = stripe.knowledge.list(slot).filter(|_| has_returned);
     let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
     if context.vocabulary == Vocabulary::All
         && traces.bytes() + bytes <= bytes_max

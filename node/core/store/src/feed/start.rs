@@ -115,8 +115,8 @@ impl Feed {
                 unseen.flat_map(|(slots, _)| slots.iter()).for_each(|slot| lane.queue(slot));
             }
             let minima = feed.seen.minima_in(slots);
-            for origin in stripe.heard.origins().filter(|origin| !is_stamped_by(consumer, *origin)) {
-                lane.queue_newer(&stripe.heard, &feed.seen, &minima, origin, |_| true);
+            for origin in stripe.knowledge.heard().origins().filter(|origin| !is_stamped_by(consumer, *origin)) {
+                lane.queue_newer(stripe.knowledge.heard(), &feed.seen, &minima, origin, |_| true);
             }
             if lane.queued.len() == slots.count() {
                 // The scans send everything that the log names.
@@ -143,7 +143,7 @@ impl Feed {
         // The report may be that of a former incarnation, which had more. That only matters until everything was sent.
         let is_current = self.has_drained && self.consumer.region() != store.origin().region();
         let base = matrix.base_of(self.consumer.region()).filter(|_| is_current);
-        if !store.lock(0).is_welcoming() {
+        if !store.lock(0).knowledge.is_welcoming() {
             self.seen.advance_base(&SlotRange::ALL, base.unwrap_or(Time::ZERO));
         } else if self.seen.base_maximum() > Time::ZERO {
             self.seen.withdraw_base();
@@ -153,7 +153,7 @@ impl Feed {
         let mut live = Vec::new();
         for (index, lane) in self.lanes.iter_mut().enumerate() {
             let stripe = store.lock(index);
-            let origins = || stripe.seen().origins().chain(stripe.heard.origins());
+            let origins = || stripe.seen().origins().chain(stripe.knowledge.heard().origins());
             if origins().eq(live.iter().copied()) {
                 continue;
             }
@@ -171,7 +171,7 @@ impl Feed {
                 lane.queue_newer_among(&among, stripe.seen(), &self.seen, &minima, origin, |it| {
                     !held_back.contains(&it)
                 });
-                lane.queue_newer_among(&among, &stripe.heard, &self.seen, &minima, origin, |slot| {
+                lane.queue_newer_among(&among, stripe.knowledge.heard(), &self.seen, &minima, origin, |slot| {
                     queued.is_none_or(|queued| !queued.contains(slot))
                 });
             }

@@ -103,7 +103,7 @@ impl Lane {
         let minima = seen.minima_in(stripe.slots());
         for (origin, _) in stripe.log.lost().iter() {
             let is_orphan = |slot| context.is_orphan(origin, Some(slot));
-            self.queue_newer(&stripe.heard, seen, &minima, origin, is_orphan);
+            self.queue_newer(stripe.knowledge.heard(), seen, &minima, origin, is_orphan);
         }
     }
 
@@ -159,7 +159,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             return true;
         }
         let Some(overlap) = self.overlap else { return false };
-        if origin == self.stripe.hlc.origin() {
+        if origin == self.stripe.origin() {
             time <= overlap && time <= self.seen.least_of_regions(slot, bit(origin.region()))
         } else {
             self.context.matrix.has_ended(origin, slot)
@@ -263,7 +263,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             }
             match item.subject() {
                 Subject::Key(at) => {
-                    noted = Some(item).filter(|item| item.stamp().origin == stripe.hlc.origin());
+                    noted = Some(item).filter(|item| item.stamp().origin == stripe.origin());
                     for entry in stripe.entries_at(at) {
                         if !entry.is_collection() {
                             noted = None;
@@ -303,7 +303,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     /// some in between.
     fn earliest(&self, slot: Slot, item: Item, position: LogPosition) -> Time {
         let Stamp { time, origin } = item.stamp();
-        if origin == self.stripe.hlc.origin() {
+        if origin == self.stripe.origin() {
             return time;
         }
         let seen = self.seen.at(slot, origin);

@@ -5,7 +5,6 @@ pub(super) mod entry;
 mod heap;
 mod lines;
 mod log;
-mod news;
 mod segments;
 mod table;
 
@@ -19,7 +18,6 @@ pub(super) use self::{
     entry::{End, Entry},
     heap::{Handle, Heap},
     log::{Item, Log, Subject},
-    news::News,
     table::{Bucket, SlotTable},
 };
 

@@ -11,14 +11,14 @@
 //! would not be harmless. So the count has 32 bits and does not wrap around while a walk pauses, and segments are
 //! walked in the order of hashes, in which a split or joined segment keeps its place.
 
-use clock::Time;
+use clock::{Stamp, Time};
 
 use super::{
     entry::Entry,
     heap::{Handle, Heap},
     segments::{PREFIX_BITS, Segment, Segments},
 };
-use crate::{cpu, progress::Floor, records::KeyHash};
+use crate::{cpu, records::KeyHash};
 
 /// The bits of a place that number the buckets of a segment. Together with those of a prefix they are 31, which is what
 /// SCAN has room for.
@@ -56,9 +56,8 @@ pub(crate) struct SlotTable {
     pub(crate) newest: Time,
     /// No write may be stamped at or before this time, since a flush would end it.
     pub(crate) flushed: Time,
-    pub(crate) floor: Floor,
-    /// The frontier of the node that has last given the slot to this one.
-    pub(crate) giver_frontier: Time,
+    /// The greatest stamp that was ever forgotten.
+    pub(crate) floor: Stamp,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(crate) fills_dropped: Time,
     /// How many of the entries are values.
@@ -81,10 +80,9 @@ impl SlotTable {
             values: 0,
             others: 0,
             databases: 0,
-            floor: Floor::NONE,
+            floor: Stamp::ZERO,
             newest: Time::ZERO,
             flushed: Time::ZERO,
-            giver_frontier: Time::MAX,
             fills_dropped: Time::ZERO,
             has_early_drops: false,
             is_unswept: false,
@@ -94,7 +92,12 @@ impl SlotTable {
     /// Returns the time above which every write has to be stamped, even that of an absent key.
     #[inline(always)]
     pub(crate) fn bound(&self) -> Time {
-        self.floor.stamp().time.max(self.flushed)
+        self.floor.time.max(self.flushed)
+    }
+
+    /// Raises the floor. The caller adds traces of what was forgotten, or notes that there are none.
+    pub(crate) fn raise_floor(&mut self, stamp: Stamp) {
+        self.floor = self.floor.max(stamp);
     }
 
     /// Returns the latest time of anything that the slot holds, has forgotten or has flushed.

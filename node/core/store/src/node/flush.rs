@@ -31,7 +31,7 @@ impl Store {
             stripes.iter_mut().map(|stripe| stripe.issue_flush(now)).max().expect("a store has at least one stripe");
         let owned = self.owned().unwrap_or_else(|| SlotSet::all().into());
         for stripe in stripes {
-            stripe.hlc.observe(stamp.time);
+            stripe.knowledge.hlc.observe(stamp.time);
             stripe.renew_joint();
             stripe.flush(owned.ranges(), Flush { database, stamp });
         }

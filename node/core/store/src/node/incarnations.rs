@@ -28,7 +28,7 @@ impl Store {
             ended = self.ended_incarnations(&matrix);
         }
         for (_, origin) in &ended[..ended.len().saturating_sub(incarnations_bound)] {
-            (0..self.stripes()).for_each(|index| self.lock(index).unlist(*origin));
+            (0..self.stripes()).for_each(|index| self.lock(index).knowledge.unlist(*origin));
         }
         if matrix.has_births_to_forget() {
             let listed: BTreeSet<Origin> =
@@ -43,9 +43,10 @@ impl Store {
         let live: Vec<_> = matrix.live_origins().collect();
         for index in 0..self.stripes() {
             let stripe = self.lock(index);
-            for table in [&stripe.seen, &stripe.heard] {
-                for origin in
-                    table.origins().filter(|origin| *origin != stripe.rest() && live.binary_search(origin).is_err())
+            for table in [stripe.seen(), stripe.knowledge.heard()] {
+                for origin in table
+                    .origins()
+                    .filter(|origin| *origin != stripe.knowledge.rest() && live.binary_search(origin).is_err())
                 {
                     let end = ends.entry(origin).or_default();
                     *end = table.maximum(origin).max(*end);
@@ -66,30 +67,14 @@ impl Store {
     /// frontier has passed `until`. Forgetting waits for the new regions, too: the frontier so far says nothing
     /// about them.
     pub(super) fn welcome(&self, added: u64, until: Time) {
-        for index in 0..self.stripes() {
-            let stripe = &mut *self.lock(index);
-            // The peers with which a node starts are no newcomers.
-            let added =
-                if self.settings.frontier() > Time::ZERO { added } else { added & self.settings.former_peers() };
-            stripe.welcomed = added | if stripe.is_welcoming() { stripe.welcomed } else { 0 };
-            stripe.welcomes_until = Some(until);
-            stripe.note_unsent(Time::ZERO);
-            if stripe.seen.base_maximum() > Time::ZERO {
-                stripe.resends.note_base(stripe.seen.base_maximum());
-                stripe.seen.withdraw_base();
-            }
-        }
+        // The peers with which a node starts are no newcomers.
+        let added = if self.settings.frontier() > Time::ZERO { added } else { added & self.settings.former_peers() };
+        (0..self.stripes()).for_each(|index| self.lock(index).knowledge.welcome(added, until));
     }
 
     /// Lowers the base to `limit` at most: another region may have more records of unlisted origins than was known.
     pub(super) fn lower_base(&self, limit: Time) {
         self.settings.lower_exchanged(limit);
-        for index in 0..self.stripes() {
-            let stripe = &mut *self.lock(index);
-            if stripe.seen.base_maximum() > limit {
-                stripe.resends.note_base(stripe.seen.base_maximum());
-                stripe.seen.lower_base(limit);
-            }
-        }
+        (0..self.stripes()).for_each(|index| self.lock(index).knowledge.lower_base(limit));
     }
 }

@@ -482,9 +482,9 @@ impl Store {
         if self.stripes_told.swap(changes + matrix.changes(), Relaxed) != changes + matrix.changes() {
             for index in 0..self.stripes() {
                 let mut stripe = self.lock(index);
-                stripe.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
-                stripe.note_unsent(self.settings.frontier());
-                stripe.fold_forgotten(exchanged);
+                stripe.knowledge.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
+                stripe.knowledge.note_unsent(self.settings.frontier());
+                stripe.knowledge.fold_forgotten(exchanged);
             }
         }
         // A replica takes the frontier of its primary, which may know of a new region first.

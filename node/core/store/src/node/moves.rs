@@ -41,7 +41,7 @@ impl Store {
 
     /// Notes the frontier of the node that is giving these slots to this one.
     pub fn note_giver_frontier(&self, slots: &SlotSet, frontier: Time) {
-        slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).table_mut(slot).giver_frontier = frontier);
+        slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).knowledge.note_giver_frontier(slot, frontier));
     }
 
     /// Locks the moves. Lock no stripe meanwhile.

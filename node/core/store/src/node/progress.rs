@@ -49,7 +49,7 @@ impl Store {
         for index in 0..self.stripes() {
             let mut stripe = self.lock(index);
             // An origin that is never listed is seen as far as all unlisted ones.
-            let rest = stripe.rest();
+            let rest = stripe.knowledge.rest();
             base = stripe.seen().least(rest, covers.silent.ranges()).map_or(base, |least| least.min(base));
             for ((origin, least), slots) in minima.iter_mut().zip(&covered) {
                 let here = if *origin == own {

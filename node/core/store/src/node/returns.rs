@@ -77,7 +77,8 @@ impl Store {
                 entry.is_fill() && (has_missed_one || entry.stamp().time > there.at(entry.stamp().origin))
             };
             let is_ahead = |(origin, time): (_, Time)| time.min(newest) > there.at(origin);
-            let may_have = has_missed_one || here.iter().any(is_ahead) || stripe.heard.of(slot).iter().any(is_ahead);
+            let may_have =
+                has_missed_one || here.iter().any(is_ahead) || stripe.knowledge.heard().of(slot).iter().any(is_ahead);
             if may_have && stripe.drop_where(slot, is_unseen) {
                 stripe.resends.note_differing(slot);
                 stripe.publish();

@@ -11,12 +11,9 @@ use super::{
     traces::{Trace, Traces},
 };
 
-/// See the module documentation. Every write reads the first field.
+/// What the floor of a slot stands for. The floor itself is in the slot's table, since every write reads it.
 #[derive(Clone, Copy, Debug)]
-#[repr(C)]
-pub(crate) struct Floor {
-    /// The greatest stamp that was ever forgotten.
-    stamp: Stamp,
+pub(crate) struct FloorParts {
     /// The part that is due to keys whose values do not reach all regions, and what of that was early.
     withheld: [Time; 2],
     /// The part that is due to values which other nodes may still have. An absent key may lack what was written up to
@@ -62,19 +59,13 @@ impl Untraced {
     }
 }
 
-impl Floor {
+impl FloorParts {
     /// The floor of a slot that has forgotten nothing.
     pub(crate) const NONE: Self = Self {
-        stamp: Stamp::ZERO,
         withheld: [Time::ZERO; 2],
         lost: Time::ZERO,
         untraced: Untraced { stamp: Stamp::ZERO, early: Time::ZERO, lost: Time::ZERO, unlisted: Stamp::ZERO },
     };
-
-    #[inline(always)]
-    pub(crate) const fn stamp(&self) -> Stamp {
-        self.stamp
-    }
 
     pub(crate) const fn withheld(&self) -> Time {
         self.withheld[0]
@@ -92,11 +83,6 @@ impl Floor {
     pub(crate) fn forgotten(&self, latest: Seen, regions: u64) -> Forgotten {
         let [withheld, withheld_early] = self.withheld;
         Forgotten { latest, withheld, withheld_early, regions, lost: self.lost }
-    }
-
-    /// The caller adds traces of what was forgotten, or [notes that there are none](Self::note_untraced).
-    pub(crate) fn raise(&mut self, stamp: Stamp) {
-        self.stamp = self.stamp.max(stamp);
     }
 
     /// Notes that something was forgotten up to a stamp, and has left no trace.
@@ -129,13 +115,12 @@ impl Floor {
     }
 
     /// Takes all that was forgotten for such keys, since the rules for prefixes have changed.
-    pub(crate) const fn withhold_all(&mut self) {
-        self.withheld = [self.stamp.time; 2];
+    pub(crate) const fn withhold_all(&mut self, floor: Time) {
+        self.withheld = [floor; 2];
     }
 
-    /// Replaces a floor that lies in the future.
+    /// Follows a floor that was lowered to this stamp.
     pub(crate) fn lower_to(&mut self, stamp: Stamp) {
-        self.stamp = stamp;
         (self.withheld, self.lost) = (self.withheld.map(|time| time.min(stamp.time)), self.lost.min(stamp.time));
     }
 

@@ -21,7 +21,7 @@ pub use self::{
 };
 pub(super) use self::{
     doubt::all_of,
-    floor::{Floor, Untraced},
+    floor::{FloorParts, Untraced},
     known::Known,
     traces::{Told, Trace, Traces},
 };

@@ -331,7 +331,7 @@ mod tests {
     };
 
     use super::{Known, Told, Trace, Traces, are_traces};
-    use crate::progress::Floor;
+    use crate::progress::FloorParts;
 
     fn of(hashes: &[u64]) -> Traces {
         let mut traces = Traces::default();
@@ -346,7 +346,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(Floor::NONE.untraced(), &Known::default(), Some(&traces))).unwrap();
+            let told = Told::read(&other.write(FloorParts::NONE.untraced(), &Known::default(), Some(&traces))).unwrap();
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
@@ -367,7 +367,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(Floor::NONE.untraced(), &Known::default(), None)).unwrap().traces;
+        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), None)).unwrap().traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
     }

@@ -14,7 +14,7 @@ impl Stripe {
     pub fn adopt_value(&mut self, at: Address, key: &[u8], issued: Time, value: &mut Option<BufferedValue>) {
         let is_stand_in = |handle: &Handle| {
             let held = Entry::at(&self.heap, *handle);
-            let is_new = held.stamp().origin == self.hlc.origin() && held.stamp().time > issued;
+            let is_new = held.stamp().origin == self.origin() && held.stamp().time > issued;
             is_new && held.kind() == Kind::Value && !held.is_collection()
         };
         let Some(former) = [self.find(at, key), self.held_fill(at, key)].into_iter().flatten().find(is_stand_in) else {

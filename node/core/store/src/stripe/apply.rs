@@ -7,13 +7,13 @@
 
 use std::mem;
 
-use clock::{Incarnation, Origin, Stamp, Time};
-use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
     memory::{End, Entry, Handle, HeapFull, Item, entry},
-    progress::{Floor, Seen, Trace},
+    progress::{Seen, Trace},
     records::{
         Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge, merge_part,
         merge_where_partial,
@@ -95,15 +95,17 @@ impl Stripe {
             _ => merge(held, floor, record.version()),
         };
         let outcome = if outcome == Outcome::Refused && is_vouched(self) { Outcome::Applied } else { outcome };
-        if let Some(held) = entry.filter(|held| self.are_concurrent(at.slot, held.stamp(), record.stamp, sender_seen)) {
+        if let Some(held) =
+            entry.filter(|held| self.knowledge.are_concurrent(at.slot, held.stamp(), record.stamp, sender_seen))
+        {
             let clash = if self.is_other_type(held, record) { Clash::Type } else { Clash::Value };
             self.note_conflict(record.key, (clash, held.stamp(), record.stamp), now);
         }
         self.disturb_fill(at, record.key, record.stamp, outcome);
         match outcome {
             Outcome::Applied => {
-                let is_regained = !self.is_news(at.slot, record.stamp)
-                    || self.resends.is_under_former_base(record.stamp)
+                let is_regained = !self.knowledge.is_news(at.slot, record.stamp)
+                    || self.knowledge.is_under_former_base(record.stamp)
                     || self.lacks.contains(at.slot, record.key);
                 self.install(at, found, record, now)?;
                 if let State::Value { bytes, .. } = record.state {
@@ -114,7 +116,7 @@ impl Stripe {
                 }
             }
             Outcome::Refused => {
-                let is_news = !self.has_seen(at.slot, record.stamp);
+                let is_news = !self.knowledge.has_seen(at.slot, record.stamp);
                 let is_value = match record.state {
                     State::Value { expiry, .. } => !expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms())),
                     State::Tombstone | State::Evicted => false,
@@ -173,17 +175,6 @@ impl Stripe {
         }
     }
 
-    /// Returns whether a stamp lies beyond what a slot has seen.
-    pub(crate) fn is_news(&self, slot: Slot, stamp: Stamp) -> bool {
-        stamp.time > self.seen.at(slot, stamp.origin)
-    }
-
-    /// Returns whether a slot has seen a stamp by the watermark of its origin. The base may also pass lost writes.
-    pub(super) fn has_origin_watermark(&self, slot: Slot, stamp: Stamp) -> bool {
-        let seen = self.seen.at(slot, stamp.origin);
-        stamp.time <= seen && seen > self.seen.at(slot, self.rest())
-    }
-
     /// Returns whether an entry is older than a write that has arrived and was forgotten. The entry is a newcomer's
     /// then, and the write must not come back through it.
     pub(super) fn has_outlived(&self, slot: Slot, held: Handle, write: Stamp) -> bool {
@@ -191,14 +182,7 @@ impl Stripe {
         write <= self.floor(slot)
             && held < write
             && held.origin.region() != write.origin.region()
-            && self.has_origin_watermark(slot, write)
-    }
-
-    /// Returns whether a write that is `held` and one that is `sent` were made in two regions without knowing of each
-    /// other. `row` is what the sender had seen.
-    #[inline]
-    pub(super) fn are_concurrent(&self, slot: Slot, held: Stamp, sent: Stamp, row: &Seen) -> bool {
-        held.origin.region() != sent.origin.region() && held.time > row.at(held.origin) && self.is_news(slot, sent)
+            && self.knowledge.has_origin_watermark(slot, write)
     }
 
     /// Returns whether a record is a string, and an entry a collection that readers see.
@@ -230,11 +214,11 @@ impl Stripe {
     /// before all regions had seen what was forgotten. So the consumer gets the slot whole, and drops that older
     /// version. A record that was seen before only matters if something was dropped early since the last refusal.
     fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
-        let is_news = !self.has_seen(slot, stamp);
+        let is_news = !self.knowledge.has_seen(slot, stamp);
         if is_news {
-            self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
-            self.note_lost(slot, stamp.time, true);
-            self.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region())], stamp);
+            self.knowledge.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
+            self.knowledge.note_lost(slot, stamp.time, true);
+            self.knowledge.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region())], stamp);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
             self.log_reset(slot);
@@ -245,97 +229,6 @@ impl Stripe {
     pub(super) fn log_reset(&mut self, slot: Slot) {
         self.append(Item::reset(slot, self.floor(slot)));
         self.publish();
-    }
-
-    /// Drops a slot with everything that is known about it, as if it had never been here: it has moved to another
-    /// shard, or is about to arrive again. Nothing is stamped and nothing is logged; replicas of this stripe learn of
-    /// it from the map.
-    pub fn clear_slot(&mut self, slot: Slot) {
-        self.remove_all(slot);
-        self.clear_flushes(slot);
-        self.clear_lacks(slot);
-        self.resends.clear(slot);
-        self.drop_traces(slot);
-        self.drop_list(slot);
-        let table = self.table_mut(slot);
-        (table.floor, table.newest, table.fills_dropped) = (Floor::NONE, Time::ZERO, Time::ZERO);
-        self.graveyard.forgotten.clear(slot);
-        self.graveyard.absent.clear(slot);
-        self.fills.tokens.void_slot(slot);
-        self.seen.clear(slot);
-        self.heard.clear(slot);
-        self.dropped.insert(slot);
-        self.publish();
-    }
-
-    /// Stamps as `origin` from this call on, above `start`. Everything that the former origin stamped was stamped here,
-    /// so it counts as seen. The exception are slots that were dropped in the meantime: their records have to arrive
-    /// again if the slot comes back.
-    pub(crate) fn begin_incarnation(&mut self, origin: Origin, start: Time) {
-        let former = self.hlc.origin();
-        let reached = self.hlc.last();
-        self.hlc.set_origin(origin);
-        self.hlc.observe(start);
-        self.birth = self.hlc.last();
-        if former != origin && former.incarnation() != Incarnation::UNBORN {
-            let mut kept: SlotSet = [self.slots.clone()].into_iter().collect();
-            kept.subtract(&self.dropped);
-            self.seen.advance_all(kept.ranges(), former, reached);
-        }
-        self.dropped = SlotSet::new();
-        if origin.incarnation() != Incarnation::UNBORN {
-            self.pass_on_regained();
-        }
-        // Another node may have served these keys in the meantime.
-        self.fills.tokens = Default::default();
-    }
-
-    /// Issues only stamps above `start` from this call on.
-    pub(crate) fn stamp_above(&mut self, start: Time) {
-        self.hlc.observe(start);
-    }
-
-    /// Issues only stamps above a watermark from this call on, if it is one of this region: see
-    /// [`Succession`](crate::Succession).
-    #[inline]
-    pub(crate) fn succeed(&mut self, Stamp { time, origin }: Stamp, now: Time) {
-        let is_of_region = origin.region() == self.hlc.origin().region() && time > self.hlc.last();
-        if is_of_region
-            && self.settings.succession.is_plausible(time, now)
-            && !self.settings.is_sabotaged(Sabotage::IgnoresPromises)
-        {
-            self.hlc.observe(time);
-        }
-    }
-
-    /// Issues only stamps above every time that a slot holds or has held from this call on.
-    pub(crate) fn stamp_above_slot(&mut self, slot: Slot) {
-        self.hlc.observe(self.table(slot).latest());
-    }
-
-    /// Completes a slot of which a source has sent everything that this stripe lacked. From here on the slot has seen
-    /// what the source had seen.
-    pub(crate) fn finish_slot(&mut self, slot: Slot, seen: &Seen) {
-        let seen = self.believe(seen.with(|origin, time| self.is_other(origin).then_some(time)));
-        self.seen.join(slot, &seen);
-        self.scans_arrived += 1;
-        self.publish();
-    }
-
-    /// Raises what is seen of `origin` to `time` in the part of `slots` that is here.
-    pub fn advance_seen(&mut self, slots: &SlotRange, origin: Origin, time: Time) {
-        if self.is_other(origin) {
-            self.seen.advance(slots, origin, time);
-        } else if origin == self.rest() && !self.is_welcoming() {
-            self.advance_base(slots, time);
-            self.drop_covered();
-        }
-    }
-
-    /// Returns whether `origin` stamps on another node. A replica has no origin of its own, so nothing can be seen of
-    /// it.
-    fn is_other(&self, origin: Origin) -> bool {
-        origin != self.hlc.origin() && origin.incarnation() != Incarnation::UNBORN
     }
 
     /// Removes the entries that meet a condition. Returns whether there were any.

@@ -85,17 +85,18 @@ impl Stripe {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
         let settled = match shape {
             // A consumer group would skip entries if this were too high, which the frontier may be.
-            Shape::Stream => self.arrived(at.slot),
+            Shape::Stream => self.knowledge.arrived(at.slot),
             _ if self.settings.is_sabotaged(Sabotage::EarlyFold) => Time::MAX,
             _ => self.settings.frontier(),
         };
         let times = (stamp, now, settled);
         let sharing = self.sharing(key);
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
-        let mut edit =
-            Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
+        let mut edit = Edit::new(&mut open.collection, shape, times, sharing, is_served)
+            .born_at(self.knowledge.birth())
+            .fetching(fetches);
         if shape == Shape::Stream {
-            let follows = stamp.time.unix_ms() > now.unix_ms() && self.has_predecessor_at(at.slot, stamp);
+            let follows = stamp.time.unix_ms() > now.unix_ms() && self.knowledge.has_predecessor_at(at.slot, stamp);
             edit = edit.after(self.reads.streams.get(&at)).following(follows);
         }
         if !is_served && self.lacks.contains(at.slot, key) {
@@ -113,13 +114,6 @@ impl Stripe {
         }
         let has_written = edit.finish();
         self.close_for_client(at, key, open, has_written.then_some(stamp), now).map(|()| result)
-    }
-
-    /// Returns whether the last watermark of a slot's former owner lies in the millisecond of a stamp.
-    #[cold]
-    fn has_predecessor_at(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
-        let mut former = self.seen.origins().filter(|other| other.region() == origin.region() && *other != origin);
-        former.any(|other| self.seen.at(slot, other).unix_ms() == time.unix_ms())
     }
 
     /// Returns the collection for a client's write, the stamp of the write, and whether readers see its members.
@@ -147,7 +141,7 @@ impl Stripe {
             None if shape.is_string() => self.begin_string(&mut open, shape),
             None => {}
         }
-        if found.is_none() && self.prefixes.rule(key).leaves_out(self.hlc.origin().region()) {
+        if found.is_none() && self.prefixes.rule(key).leaves_out(self.origin().region()) {
             // Its marker may be forgotten.
             open.collection.head.lost = open.collection.head.gone.time;
         }
@@ -197,9 +191,9 @@ impl Stripe {
 
     pub(super) fn sharing(&self, key: &[u8]) -> Sharing {
         match self.settings.has_known_peers() {
-            true if self.prefixes.rule(key).shares_values_with(self.hlc.origin().region()) => Sharing::Regions,
+            true if self.prefixes.rule(key).shares_values_with(self.origin().region()) => Sharing::Regions,
             true if self.prefixes.rule(key).reach != Reach::Nothing => Sharing::Notices,
-            false if self.owned.is_none() => Sharing::Alone,
+            false if self.knowledge.owns_all() => Sharing::Alone,
             _ => Sharing::Copies,
         }
     }
@@ -273,7 +267,7 @@ impl Stripe {
     }
 
     fn first_head(&self, slot: Slot, key: &[u8], held: Option<Entry<'_>>) -> Head {
-        let (untraced, mut head) = (self.untraced_for(slot, key, u64::MAX), Head::EMPTY);
+        let (untraced, mut head) = (self.knowledge.untraced_for(slot, key, u64::MAX), Head::EMPTY);
         let floor = untraced.part_of(self.floor(slot), true);
         let lost = if floor < self.floor(slot) { untraced.lost.min(floor.time) } else { untraced.lost };
         match held.map(Entry::version) {
@@ -321,7 +315,7 @@ impl Stripe {
             // A write stays: the creation only counts as seen, and a snapshot brings the collection before `seen`.
             collection.head.born = collection.head.named;
             let was_hidden = open.found.is_some_and(|held| Entry::at(&self.heap, held).kind() == Kind::Evicted);
-            if was_hidden && self.may_stamp(at.slot) {
+            if was_hidden && self.knowledge.may_stamp(at.slot) {
                 // Agreement: a replica still hides it, or has forgotten it meanwhile.
                 self.note_regained(at, Time::ZERO);
             }
@@ -374,18 +368,13 @@ impl Stripe {
             Kind::Evicted
         } else if members.view().is_empty() {
             Kind::Tombstone
-        } else if head.has_begun(|named| self.has_seen(slot, named)) || self.settings.is_sabotaged(Sabotage::ServesTail)
+        } else if head.has_begun(|named| self.knowledge.has_seen(slot, named))
+            || self.settings.is_sabotaged(Sabotage::ServesTail)
         {
             Kind::Value
         } else {
             Kind::Evicted
         }
-    }
-
-    /// Returns whether a write, or what has replaced it, is known to have arrived.
-    pub(crate) fn has_seen(&self, slot: Slot, stamp: Stamp) -> bool {
-        let is_covered = || !self.is_news(slot, stamp) && !self.has_only_base(slot, stamp.origin.region());
-        stamp.origin == self.hlc.origin() || is_covered() || self.was_under_base(slot, stamp)
     }
 
     fn write_collection(

@@ -45,7 +45,7 @@ impl Stripe {
     pub(crate) fn note_entries_read(&mut self, at: Address, key: &[u8], now: Time) {
         let found = self.fetches(key, now).then(|| self.find(at, key)).flatten();
         let Some(stream) = found.and_then(|handle| self.stored(Entry::at(&self.heap, handle))) else { return };
-        let reading = Reading::of(stream, self.arrived(at.slot));
+        let reading = Reading::of(stream, self.knowledge.arrived(at.slot));
         let streams = &mut self.reads.streams;
         if streams.insert(at, reading).is_none() && streams.len() > STREAM_READINGS_MAX {
             let oldest = streams.iter().filter(|(other, _)| **other != at).min_by_key(|(_, it)| it.arrived());
@@ -63,10 +63,11 @@ impl Stripe {
         if !self.fetches(key, now) || held.is_some_and(|held| held.is_fill() || self.is_replaced_by_holder(held)) {
             return self.delete(at, key, now);
         }
-        let (existed, shape, mut arrived) = (value.is_some(), held.and_then(shape_of), self.drained_until(at));
+        let (existed, shape, mut arrived) =
+            (value.is_some(), held.and_then(shape_of), self.knowledge.drained_until(at.slot));
         if shape.is_some_and(Shape::is_patched) && !self.awaits_absent_patches() {
             // Other regions may have folded those patches.
-            arrived = self.arrived(at.slot).max(self.settings.frontier());
+            arrived = self.knowledge.arrived(at.slot).max(self.settings.frontier());
         }
         // An expired string is ended as well. Nobody has read an evicted one.
         let string = held.filter(|held| !held.is_collection() && held.expiry().is_some() || existed).map(Entry::stamp);
@@ -88,7 +89,7 @@ impl Stripe {
         expiry: Option<Expiry>,
         now: Time,
     ) -> Result<(), EditError> {
-        let (arrived, was_served) = (self.drained_until(at), self.find_value(at, key, now).is_some());
+        let (arrived, was_served) = (self.knowledge.drained_until(at.slot), self.find_value(at, key, now).is_some());
         self.edit(at, key, (Shape::Counter, false), now, |edit| {
             if was_served {
                 edit.drain(arrived);
@@ -106,17 +107,6 @@ impl Stripe {
             None => !held.is_fill() && held.length() <= NUMBER_BYTES_MAX && parse_i64(held.value()).is_some(),
         };
         self.fetches(key, now) && value.is_none_or(|held| is_counter(held) && !self.is_replaced_by_holder(held))
-    }
-
-    /// Returns a time up to which no further write to a slot will arrive.
-    pub(super) fn drained_until(&self, at: Address) -> Time {
-        // A write stays: a newcomer copies a region that has evicted the older part, and drains before it hears another.
-        if self.settings.has_absent_peers() || self.settings.frontier() == Time::ZERO {
-            return Time::ZERO;
-        }
-        // A write stays: a primary fails, its successor sends a watermark, and a third region brings its last writes.
-        let watermarks = self.seen.origins().filter(|it| *it != self.hlc.origin()).map(|it| self.seen.at(at.slot, it));
-        watermarks.filter(|time| *time > self.settings.exchanged()).fold(self.arrived(at.slot), Time::min)
     }
 
     /// Returns whether the present change has written a string or a tombstone, and so has ended all earlier writes.

@@ -148,7 +148,7 @@ impl Stripe {
     }
 
     fn reports(&self, slot: Slot) -> bool {
-        self.hlc.origin().incarnation() != Incarnation::UNBORN && self.events.owns(slot)
+        self.origin().incarnation() != Incarnation::UNBORN && self.events.owns(slot)
     }
 
     /// Unlike a read, this drops nothing.

@@ -67,7 +67,7 @@ impl Stripe {
     fn is_needed_elsewhere(&self, at: Address, handle: Handle) -> bool {
         let held = Entry::at(&self.heap, handle);
         let shared = self.stored(held).filter(|_| self.sharing(held.key()) == Sharing::Regions);
-        shared.is_some_and(|stored| stored.is_needed_elsewhere(|| self.settled(at.slot)))
+        shared.is_some_and(|stored| stored.is_needed_elsewhere(|| self.knowledge.settled(at.slot)))
     }
 
     /// Drops the value of a key as if the policy had chosen it. Returns whether there was one.

@@ -91,7 +91,8 @@ impl Stripe {
         let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);
         let settled = held.is_fill() || self.is_alone() || self.has_ended_at(slot, held, after);
         // A replica that is down holds the frontier back. An event does not have to wait for that.
-        let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
+        let is_awaited =
+            || after.after(EVENT_DELAY_MAX) <= self.knowledge.arrived(slot).min(Time::from_unix_ms(now_ms));
         let is_overdue = now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64);
         // A marker has no expiry, so it would count as a lost value when it is forgotten a moment later.
         let is_overdue = is_overdue && (held.is_collection() || self.settings.frontier() < after);
@@ -104,18 +105,18 @@ impl Stripe {
     /// Readers wait for the later members of a collection. So it ends once all earlier changes have arrived here. The
     /// frontier would also wait for a replica that is down, and for every other region to hear the rest.
     pub(super) fn has_ended_at(&self, slot: Slot, held: Entry<'_>, end: Time) -> bool {
-        self.is_behind_frontier(slot, end)
-            || held.is_collection() && end <= held.stamp().time && end <= self.arrived(slot)
+        self.knowledge.is_behind_frontier(slot, end)
+            || held.is_collection() && end <= held.stamp().time && end <= self.knowledge.arrived(slot)
     }
 
     /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet, and a
     /// primary in a cluster may have been replaced without knowing it.
     pub(super) fn is_alone(&self) -> bool {
-        let own = self.hlc.origin();
+        let own = self.origin();
         // A snapshot brings the earlier incarnations of this node.
         let is_own = |origin: Origin| origin.region() == own.region() && own.incarnation() != Incarnation::UNBORN;
         let is_former = |origin| is_own(origin) && !self.settings.has_known_peers();
-        !self.settings.has_peers() && self.owned.is_none() && self.seen().origins().all(is_former)
+        !self.settings.has_peers() && self.knowledge.owns_all() && self.seen().origins().all(is_former)
     }
 
     /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,

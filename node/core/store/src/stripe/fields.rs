@@ -79,7 +79,7 @@ impl Stripe {
         let waits = self.find(at, key).is_some_and(may_expire) && self.sharing(key) == Sharing::Regions;
         if waits {
             self.collections.due.passed.insert(at, until);
-            self.collections.untidy.push_back((at, self.hlc.last().max(until.after(STAMP_LEAD_MAX))));
+            self.collections.untidy.push_back((at, self.knowledge.hlc.last().max(until.after(STAMP_LEAD_MAX))));
         }
         waits
     }

@@ -29,14 +29,14 @@ impl Stripe {
             self.reset_eviction();
         }
         if prefixes.checksum != self.prefixes.checksum {
-            self.tables.iter_mut().for_each(|table| table.floor.withhold_all());
+            self.knowledge.withhold_all(self.tables.iter().map(|table| table.floor));
         }
         self.prefixes = prefixes;
     }
 
     /// Returns whether a stamp of a slot can be forgotten at no cost.
     pub(super) fn is_forgettable(&self, slot: Slot, time: Time) -> bool {
-        self.fills.is_hold_over(time) && self.is_behind_frontier(slot, time)
+        self.fills.is_hold_over(time) && self.knowledge.is_behind_frontier(slot, time)
     }
 
     /// Returns the fill of a key, unless it has expired.
@@ -126,7 +126,7 @@ impl Stripe {
 
     /// Returns whether a fill or a bid of another region is new and wanted here.
     pub(super) fn takes_from_abroad(&self, at: Address, key: &[u8], stamp: Stamp) -> bool {
-        self.is_news(at.slot, stamp) && self.prefixes.rule(key).shares_fills_with(self.hlc.origin().region())
+        self.knowledge.is_news(at.slot, stamp) && self.prefixes.rule(key).shares_fills_with(self.origin().region())
     }
 
     fn install_fill(&mut self, at: Address, fill: &Fill<'_>, now: Time) -> Result<(), HeapFull> {
@@ -180,7 +180,10 @@ impl Stripe {
         }
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
         let is_held = held.is_some_and(|held| [held.stamp(), held.newest()].contains(&stamp));
-        if !is_held && self.is_news(at.slot, stamp) && !self.settings.is_sabotaged(Sabotage::FillsIgnoreLosers) {
+        if !is_held
+            && self.knowledge.is_news(at.slot, stamp)
+            && !self.settings.is_sabotaged(Sabotage::FillsIgnoreLosers)
+        {
             self.fills.tokens.void(at);
             if let Some(handle) = self.held_fill(at, key) {
                 self.drop_fill(at, handle);

@@ -86,7 +86,7 @@ impl Stripe {
     /// Returns a new stamp for a flush of this stripe: above everything that was ever held or forgotten here.
     pub fn issue_flush(&mut self, now: Time) -> Stamp {
         let above = self.tables.iter().map(SlotTable::latest).max().unwrap_or(Time::ZERO);
-        self.hlc.issue(now, above)
+        self.knowledge.hlc.issue(now, above)
     }
 
     /// Applies a flush to the part of `slots` that is here. A flush that a slot has had before does nothing there.
@@ -96,12 +96,12 @@ impl Stripe {
         if slots.is_empty() {
             return;
         }
-        let is_own = stamp.origin == self.hlc.origin();
-        if is_own || self.is_news(slots.ranges()[0].first, stamp) && self.census.values > 0 {
+        let is_own = stamp.origin == self.origin();
+        if is_own || self.knowledge.is_news(slots.ranges()[0].first, stamp) && self.census.values > 0 {
             self.readers.tell_all(self.writer);
         }
         if !is_own && database.is_none() {
-            self.heard.advance_all(slots.ranges(), stamp.origin, stamp.time);
+            self.knowledge.note_heard_in(&slots, stamp);
         }
         self.append(Item::flush(stamp));
         // Another region may have stamped a record above the flush in the same tick.
@@ -135,8 +135,8 @@ impl Stripe {
             (latest.stamps[index], latest.fills[index], latest.version) = (stamp, fills, version);
             table.flushed = table.flushed.max(stamp.time).max(fills);
             if database.is_none() {
-                table.floor.raise(stamp);
-                table.floor.note_untraced(stamp);
+                table.raise_floor(stamp);
+                self.knowledge.note_untraced(slot, stamp);
             }
             self.fills.tokens.void_slot(slot);
             changed.insert(slot);

@@ -81,7 +81,7 @@ impl Stripe {
                     }
                     Wait::Write(write) => {
                         let pause = Duration::from_secs((length / FOLDED_BYTES_PER_SECOND) as u64);
-                        let now = self.hlc.last().max(self.collections.due.now).max(time);
+                        let now = self.knowledge.hlc.last().max(self.collections.due.now).max(time);
                         Some((now.after(STAMP_LEAD_MAX + pause), Wait::Rivals(write)))
                     }
                     Wait::Rivals(write) if self.fold_key(at, &key, write, time) => next,
@@ -99,7 +99,8 @@ impl Stripe {
     /// Returns whether a region that was removed may still return with patches.
     pub(super) fn awaits_absent_patches(&self) -> bool {
         // A node that has started without a frontier does not know when the region was last heard.
-        let since = Some(self.settings.absent_since()).filter(|since| *since > Time::ZERO).unwrap_or(self.birth);
+        let since =
+            Some(self.settings.absent_since()).filter(|since| *since > Time::ZERO).unwrap_or(self.knowledge.birth());
         self.settings.has_absent_peers() && self.settings.frontier() < since.after(ABSENCE_UNFOLDED_MAX)
     }
 
@@ -141,9 +142,9 @@ impl Stripe {
         let is_plain = self.replace(at, handle, |heap| entry::replace(heap, handle, &record, access)).is_ok();
         if is_plain && writes.iter().any(|write| *write != stamp) {
             // A node that has seen the last write may lack one of another origin, so it has to get the slot whole.
-            self.floor_mut(at.slot).raise(stamp);
-            self.note_settled(at.slot, stamp, self.to_list(at.slot, key, stamp));
-            writes.into_iter().for_each(|write| self.note_forgotten(at.slot, write, false, false));
+            self.table_mut(at.slot).raise_floor(stamp);
+            self.knowledge.note_settled(at.slot, stamp, self.knowledge.to_list(at.slot, key, stamp));
+            writes.into_iter().for_each(|write| self.knowledge.note_forgotten(at.slot, write, false, false));
         }
         self.publish();
         is_plain

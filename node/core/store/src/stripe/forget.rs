@@ -1,9 +1,7 @@
 //! Buries tombstones and markers in the [graveyard](crate::graveyard), and forgets them when they are due.
 
-use std::sync::Arc;
-
-use clock::{Incarnation, Time};
-use node_protocol::slot::{Slot, SlotSet};
+use clock::Time;
+use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
@@ -11,7 +9,7 @@ use crate::{
     graveyard::Grave,
     limits::{KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE},
     memory::{Entry, Handle},
-    progress::Floor,
+    progress::Trace,
     records::{Address, Kind, Record, Sabotage, State},
 };
 
@@ -20,8 +18,9 @@ impl Stripe {
     /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
     /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
-        self.tend_traces();
-        self.tend_lists();
+        if self.knowledge.tend_traces(|time| self.fills.is_hold_over(time)) | self.knowledge.tend_lists() {
+            self.publish();
+        }
         self.sweep_flushed(items_max)
             | self.tidy(items_max)
             | self.fold_due(items_max)
@@ -112,14 +111,14 @@ impl Stripe {
 
     /// Returns the writes to a slot that no other region may have.
     pub(super) fn unsent_in(&self, slot: Slot) -> Unsent {
-        Unsent { region: self.hlc.origin().region(), after: self.settled(slot) }
+        Unsent { region: self.origin().region(), after: self.knowledge.settled(slot) }
     }
 
     /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
     /// parts.
     pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
         let time = Entry::at(&self.heap, handle).newest().time;
-        self.forget_as(slot, handle, !self.is_behind_frontier(slot, time));
+        self.forget_as(slot, handle, !self.knowledge.is_behind_frontier(slot, time));
     }
 
     /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
@@ -127,10 +126,11 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
-        let is_traced = early || held.kind() == Kind::Tombstone && !held.is_collection() && self.traces_deletes(slot);
+        let is_traced =
+            early || held.kind() == Kind::Tombstone && !held.is_collection() && self.knowledge.traces_deletes(slot);
         let (writes, hash, traces) =
             (self.writes_of(held), self.hash_of(handle), is_traced.then(|| self.traces_of(held)));
-        let listed = self.to_list(slot, held.key(), stamp);
+        let listed = self.knowledge.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
@@ -139,17 +139,29 @@ impl Stripe {
         if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
             self.collided = self.collided.max(stamp);
         }
-        self.note_lost(slot, lost, early);
+        self.knowledge.note_lost(slot, lost, early);
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
-            self.floor_mut(slot).raise(stamp);
+            self.table_mut(slot).raise_floor(stamp);
             match traces {
-                Some(traces) => self.add_traces(slot, &traces, stamp),
-                None => self.note_settled(slot, stamp, listed),
+                Some(traces) => self.knowledge.add_traces(slot, &traces, stamp),
+                None => self.knowledge.note_settled(slot, stamp, listed),
             }
         }
-        writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
+        writes
+            .into_iter()
+            .chain([stamp])
+            .for_each(|write| self.knowledge.note_forgotten(slot, write, is_withheld, early));
+    }
+
+    /// Returns the traces that an entry leaves: one for each of its latest writes.
+    pub(super) fn traces_of(&self, entry: Entry<'_>) -> Vec<Trace> {
+        let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
+        if writes.is_empty() {
+            writes.extend([entry.stamp(), entry.newest()]);
+        }
+        writes.iter().map(|write| key.by(write.origin.region())).collect()
     }
 
     /// Returns the time up to which other regions may hold writes to the key of an entry that is forgotten here.
@@ -171,81 +183,9 @@ impl Stripe {
             };
         }
         // A string may be what a counter has begun with in other regions.
-        let is_shared = self.prefixes.rule(held.key()).shares_values_with(self.hlc.origin().region());
+        let is_shared = self.prefixes.rule(held.key()).shares_values_with(self.origin().region());
         let has_expired = held.expiry().is_some_and(|expiry| expiry.has_passed(frontier.unix_ms()));
         if is_shared && self.settings.has_known_peers() && !has_expired { newest } else { Time::ZERO }
-    }
-
-    /// Returns whether every region, and this slot itself, has seen everything up to `time`.
-    pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
-        let frontier = self.settings.frontier();
-        let is_sent = || self.settings.peers() == 0 || self.graveyard.is_sent(time, frontier) && self.is_covered(slot);
-        let has_arrived = || is_sent() && time <= self.arrived(slot);
-        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
-    }
-
-    /// Returns whether the frontier is about a slot. It is not while the slot moves here, and for a while after that.
-    fn is_covered(&self, slot: Slot) -> bool {
-        self.owns(slot) && self.graveyard.taken(self.settings.frontier()).is_none_or(|taken| !taken.contains(slot))
-    }
-
-    /// Returns a time up to which every region has seen a slot.
-    pub(super) fn settled(&self, slot: Slot) -> Time {
-        if self.is_welcoming() {
-            // Agreement: a newcomer brings writes under the frontier, which a third region may not have yet.
-            return Time::ZERO;
-        }
-        let of_giver = if self.is_covered(slot) { Time::MAX } else { self.table(slot).giver_frontier };
-        self.settings.frontier().min(of_giver).min(self.arrived(slot))
-    }
-
-    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
-    /// their next watermark.
-    pub(crate) fn note_unsent(&mut self, above: Time) {
-        self.graveyard.note_unsent(above, self.hlc.last(), self.settings.frontier());
-    }
-
-    /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
-    pub(crate) fn arrived(&self, slot: Slot) -> Time {
-        let own = self.hlc.origin();
-        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
-        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
-    }
-
-    /// Returns the slots that the frontier is about.
-    pub(super) fn covered_slots(&self) -> SlotSet {
-        let mut slots = self.owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
-        if let Some(taken) = self.graveyard.taken(self.settings.frontier()).filter(|_| self.settings.has_peers()) {
-            slots.subtract(taken);
-        }
-        slots
-    }
-
-    /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
-    pub(super) fn note_lost(&mut self, slot: Slot, time: Time, is_traced: bool) {
-        if !self.settings.is_sabotaged(Sabotage::NoLost) {
-            self.floor_mut(slot).note_lost(time, is_traced);
-        }
-    }
-
-    pub(super) fn owns(&self, slot: Slot) -> bool {
-        self.owned.as_ref().is_none_or(|owned| owned.contains(slot))
-    }
-
-    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
-    pub(crate) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
-        if let Some((former, owned)) = self.owned.as_ref().zip(owned.as_ref()) {
-            let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
-            taken.subtract(former);
-            if !taken.is_empty() {
-                self.graveyard.note_taken(taken, until, self.settings.frontier());
-            }
-        }
-        self.owned = owned;
-    }
-
-    pub(crate) fn floor_mut(&mut self, slot: Slot) -> &mut Floor {
-        &mut self.table_mut(slot).floor
     }
 
     fn forget_oldest(&mut self) {
@@ -267,7 +207,7 @@ impl Stripe {
             let unsent = self.unsent_in(grave.slot);
             // The changes of another region are needed only if this one has to relay them.
             let has_room = head.has_unsent(unsent)
-                || self.graveyard.spared_bytes() < self.share_of(self.settings.spared_bytes_min());
+                || self.graveyard.spared_bytes() < self.knowledge.share_of(self.settings.spared_bytes_min());
             stored.view().len() + stored.removed() > 0 && head.has_older_part(unsent.after) && has_room
         };
         let has_own_share = entry.kind() == Kind::Evicted && self.settings.hidden_room().is_some();
@@ -317,7 +257,7 @@ impl Stripe {
 
     /// Returns this stripe's part of the budget for spared entries.
     fn spared_bytes_max(&self) -> usize {
-        self.share_of(self.settings.spared_bytes_max())
+        self.knowledge.share_of(self.settings.spared_bytes_max())
     }
 
     /// Returns the entry that a grave names, unless its key was written since.

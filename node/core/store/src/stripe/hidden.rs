@@ -19,21 +19,21 @@ impl Stripe {
 
     /// Returns the time after which a third region may still bring what a collection lacks.
     pub(super) fn awaited_after(&self, slot: Slot, key: &[u8], now: Time) -> Time {
-        let has_third = self.settings.peers().count_ones() > 1 && self.may_stamp(slot);
+        let has_third = self.settings.peers().count_ones() > 1 && self.knowledge.may_stamp(slot);
         self.unsent(slot, key, now).filter(|_| has_third).map_or(Time::MAX, |unsent| unsent.after)
     }
 
     /// Returns whether an entry hides members that this region has written after all that is missing.
     pub(super) fn hides_own_writes(&self, slot: Slot, held: Entry<'_>) -> bool {
-        let (own, key) = (self.hlc.origin().region(), held.key());
-        let is_asked = held.kind() == Kind::Evicted && self.lacks.contains(slot, key) && self.may_stamp(slot);
+        let (own, key) = (self.origin().region(), held.key());
+        let is_asked = held.kind() == Kind::Evicted && self.lacks.contains(slot, key) && self.knowledge.may_stamp(slot);
         let stored = self.stored(held).filter(|stored| is_asked && !stored.view().is_empty());
         stored.map(|stored| stored.head()).is_some_and(|head| {
             let is_later = |write: Stamp| write.origin.region() == own && write.time > head.missing();
             head.is_lacking()
                 && !head.lacks.0.is_empty()
                 && head.latest.iter().any(is_later)
-                && self.fetches(key, self.hlc.last())
+                && self.fetches(key, self.knowledge.hlc.last())
         })
     }
 
@@ -41,7 +41,7 @@ impl Stripe {
     pub(crate) fn just_written(&self, at: Address, key: &[u8], now: Time) -> Option<Stored<'_>> {
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle))?;
         let stored = self.stored(held).filter(|_| !self.is_flushed(at.slot, held))?;
-        (self.fetches(key, now) && stored.has_just_written(self.hlc.origin(), now)).then_some(stored)
+        (self.fetches(key, now) && stored.has_just_written(self.origin(), now)).then_some(stored)
     }
 
     /// Returns the entry of such a collection, and asks other regions for it: a client learns that it exists.
@@ -84,7 +84,8 @@ impl Stripe {
             return false;
         };
         let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
-        let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
+        let is_due =
+            end.is_some() || !head.is_lacking() && head.has_begun(|named| self.knowledge.has_seen(slot, named));
         if is_due {
             let key = held.key().to_vec();
             let at = self.address(slot, &key);

@@ -118,7 +118,7 @@ impl Stripe {
         let held = self.find(at, part.key).map(|handle| Entry::at(&self.heap, handle));
         // A life under another name has to learn even of an expiry that has passed.
         let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
-        let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.hlc.origin().region());
+        let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.origin().region());
         if is_due && self.is_lacking(held, part.life, part.stamp) && is_wanted() {
             self.add_lack(at.slot, part, now);
         }
@@ -128,7 +128,7 @@ impl Stripe {
     /// or for one that the sender has evicted and a third region holds. `sender` is the region that it comes from. A
     /// piece that names a lack counts as a marker.
     pub(crate) fn note_marker(&mut self, slot: Slot, key: &[u8], stamp: Stamp, sender: RegionId, now: Time) {
-        let (rule, own) = (self.prefixes.rule(key), self.hlc.origin().region());
+        let (rule, own) = (self.prefixes.rule(key), self.origin().region());
         // Inside a region that evicts, most markers are of its own evictions.
         let passing_on = sender != stamp.origin.region() && (sender != own || self.counters.evicted == 0);
         let has_third = sender != own && self.settings.peers() & !bit(sender) != 0;
@@ -156,7 +156,7 @@ impl Stripe {
 
     fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {
         let Part { key, life, stamp: part, change: Change::Expiry(expiry) } = *part;
-        let bytes_max = self.share_of(LACK_BYTES_MAX);
+        let bytes_max = self.knowledge.share_of(LACK_BYTES_MAX);
         if key.len() > LACK_KEY_BYTES_MAX || self.lacks.bytes >= bytes_max || self.has_flushed(slot, key, life) {
             return;
         }
@@ -211,7 +211,7 @@ impl Stripe {
     /// Returns whether an entry waits for an answer. It is not forgotten early until its lack has ended: its trace would
     /// put the answer in doubt.
     pub(super) fn is_awaited(&self, slot: Slot, handle: Handle) -> bool {
-        self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.may_stamp(slot)
+        self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.knowledge.may_stamp(slot)
     }
 
     /// Returns whether every region has had its time to answer for a key.

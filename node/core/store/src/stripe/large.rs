@@ -40,7 +40,7 @@ impl Stripe {
     ) -> Result<(), EditError> {
         if !matches!(self.joint, Joint::At(stamp) if stamp >= least) {
             self.renew_joint();
-            self.hlc.issue(now, least.time);
+            self.knowledge.hlc.issue(now, least.time);
         }
         self.edit(at, key, (shape, true), now, |edit: &mut Edit<'_>| edit.hold_place(expiry))
     }
@@ -53,7 +53,7 @@ impl Stripe {
         let held = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle));
         let (number, shape) = held.and_then(|held| number_in(held).zip(shape_of(held))).expect("it is large");
         if self.fetches(key, now) {
-            let arrived = self.drained_until(at);
+            let arrived = self.knowledge.drained_until(at.slot);
             let drained = self.edit(at, key, (shape, false), now, |edit| edit.drain_whole(arrived, MOVED_REMOVALS_MAX));
             if let Some(members) = drained.map_err(|_| HeapFull)? {
                 return Ok(Taken(members));

@@ -7,7 +7,6 @@
 use std::{task::Waker, time::Duration};
 
 use clock::{Stamp, Time};
-use node_protocol::slot::SLOTS;
 
 use super::{Stripe, fills::earlier};
 use crate::{
@@ -163,7 +162,7 @@ impl Stripe {
     }
 
     fn place_bid(&mut self, at: Address, key: &[u8], now: Time) -> Bid {
-        let stamp = self.hlc.issue(now, self.last_write(at, key));
+        let stamp = self.knowledge.hlc.issue(now, self.last_write(at, key));
         let bid = self.new_bid(key, stamp, now);
         self.fills.tokens.bid(at, key, bid, self.token_bytes_max());
         self.append(Item::fill(at.slot, at.hash, stamp));
@@ -179,7 +178,8 @@ impl Stripe {
     /// Names the reader the filler. Its token is a stamp, so no node ever issues the same one again.
     fn grant(&mut self, at: Address, key: &[u8], asking: Asking, now: Time) -> Stamp {
         self.fills.begin_use();
-        let grant = Grant { token: self.hlc.issue(now, Time::ZERO), missed: now, hold: self.hold(at, key, now) };
+        let grant =
+            Grant { token: self.knowledge.hlc.issue(now, Time::ZERO), missed: now, hold: self.hold(at, key, now) };
         let deadline = now.after(asking.timeout.unwrap_or(self.prefixes.rule(key).fill_timeout));
         self.fills.tokens.open(at, self.token_bytes_max()).grant(grant, deadline);
         self.counters.fill_tokens += 1;
@@ -191,11 +191,6 @@ impl Stripe {
     fn token_bytes_max(&self) -> usize {
         let of_memory = Some(self.settings.entries_max() / FILL_TOKEN_MEMORY_SHARE).filter(|bytes| *bytes > 0);
         let of_node = of_memory.unwrap_or(usize::MAX).min(FILL_TOKEN_KEYS_MAX * Tokens::KEY_BYTES);
-        self.share_of(of_node)
-    }
-
-    /// Returns this stripe's share of a limit for the whole node.
-    pub(super) fn share_of(&self, limit: usize) -> usize {
-        limit / (usize::from(SLOTS) / self.slots.count())
+        self.knowledge.share_of(of_node)
     }
 }

@@ -3,9 +3,10 @@
 
 use clock::{Stamp, Time};
 
-use super::{Source, Stripe, collections::Open, knowledge::Arrival};
+use super::{Stripe, arrival::Arrival, collections::Open};
 use crate::{
     collection::{Collection, Head, Merged},
+    knowledge::Source,
     limits::COPY_PAUSE_MAX,
     memory::{HeapFull, Item},
     records::{Address, Clash, Expiry, Outcome},
@@ -47,7 +48,7 @@ impl Stripe {
         merged: &mut Merged,
     ) -> Result<Outcome, HeapFull> {
         let collection = &mut *open.collection;
-        let may_serve = arrival.sender.source == Source::Region && self.may_stamp(at.slot);
+        let may_serve = arrival.sender.source == Source::Region && self.knowledge.may_stamp(at.slot);
         if may_serve && merged.has_changed && !self.settings.takes_remainders(now) {
             collection.end_taken(content);
         }
@@ -65,7 +66,7 @@ impl Stripe {
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
         merged.is_regained |= self.may_copies_lack(collection, before, merged, now);
-        if self.may_stamp(at.slot) {
+        if self.knowledge.may_stamp(at.slot) {
             self.correct_others(arrival, collection, before, merged);
         }
         if merged.wants_copy {
@@ -127,7 +128,7 @@ impl Stripe {
         let &Arrival { at, sender, now, .. } = arrival;
         // A newcomer's member has lost against a removal that some regions have forgotten by now.
         let is_old = |(held, sent): (Stamp, Stamp)| {
-            held.time <= self.settings.frontier() || self.is_newcomer(at.slot, sent.origin.region())
+            held.time <= self.settings.frontier() || self.knowledge.is_newcomer(at.slot, sent.origin.region())
         };
         let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
         if sender.source == Source::Region && (has_ended_old || merged.is_missed) {
@@ -153,14 +154,14 @@ impl Stripe {
 
     /// Returns whether this region has created a collection after all that other regions have lost of it.
     fn has_begun_anew(&self, Collection { head, members }: &Collection) -> bool {
-        let is_own = head.born.origin.region() == self.hlc.origin().region();
+        let is_own = head.born.origin.region() == self.origin().region();
         let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
         is_own && is_later && head.lacks.iter().all(|it| it.time <= head.dropped)
     }
 
     /// Logs what a merge has changed.
     fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
-        let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
+        let is_old = merged.stamps.iter().any(|[least, _]| self.knowledge.has_seen(at.slot, *least));
         for &[least, greatest] in &merged.stamps {
             for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
                 self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
@@ -188,7 +189,7 @@ impl Stripe {
         } else if is_used && !merged.is_copying {
             self.ask_for(at.slot, key, head.top, now);
         } else if merged.has_new_lack {
-            self.note_marker(at.slot, key, head.top, sender.region.unwrap_or(self.hlc.origin().region()), now);
+            self.note_marker(at.slot, key, head.top, sender.region.unwrap_or(self.origin().region()), now);
         }
     }
 

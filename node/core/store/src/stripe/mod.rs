@@ -10,14 +10,13 @@
 //! - The log has an item for every stamp that was installed, of lives and of parts. Items that the log drops are
 //!   remembered as lost.
 
-mod absence;
 mod adopt;
 mod apply;
+mod arrival;
 mod census;
 mod collections;
 mod compact;
 mod compress;
-mod doubt;
 mod drains;
 mod events;
 mod evict;
@@ -28,20 +27,17 @@ pub(super) mod flush;
 mod folds;
 mod forget;
 mod hidden;
-mod incarnations;
-mod knowledge;
-mod known;
 pub(super) mod lacks;
 mod large;
 mod lookup;
 mod merged;
 mod pieces;
+mod progress;
 mod resend;
 mod restamp;
 mod shelf;
 mod strings;
 mod tidy;
-mod traces;
 mod tracking;
 mod vacancies;
 mod values;
@@ -53,14 +49,10 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use clock::{Hlc, Stamp, Time};
+use clock::{Hlc, Origin, Stamp, Time};
 use foldhash::fast::FixedState;
-use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use node_protocol::slot::{Slot, SlotRange};
 
-use self::{
-    absence::Lists, drains::Reads, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf,
-    traces::SlotTraces, vacancies::Vacancies,
-};
 pub use self::{
     collections::EditError,
     expire::Swept,
@@ -70,14 +62,16 @@ pub use self::{
     values::{Found, Present},
     walk::ScanPosition,
 };
+use self::{
+    drains::Reads, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, vacancies::Vacancies,
+};
 pub(super) use self::{
     events::Glance,
     expire::LATE_EXTENSION_MAX,
-    knowledge::Sender,
     lacks::LackKey,
     restamp::horizon,
     walk::{News, Stretch},
-    whole::{Kept, Source, Whole, WholeEnd},
+    whole::{Kept, Whole, WholeEnd},
 };
 use super::{
     atomics::AtomicU64,
@@ -86,6 +80,7 @@ use super::{
     eviction::{Access, Evictor, Order, PastUse, access},
     fills::Fills,
     graveyard::Graveyard,
+    knowledge::Knowledge,
     memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, SlotTable, entry},
     progress::SeenTable,
     records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
@@ -133,36 +128,18 @@ pub struct Stripe {
     has_own_news: bool,
     joint: Joint,
     counters: Counters,
-    pub(super) hlc: Hlc,
     pub(super) log: Log,
     /// The position in the log after the last item that this region has stamped.
     pub(super) own_end: LogPosition,
+    pub(super) knowledge: Knowledge,
     /// The length of the log, for feeds that do not hold the stripe.
     pub(super) appended: Arc<Apart<AtomicU64>>,
     slots: SlotRange,
     pub(super) tables: Box<[SlotTable]>,
     pub(super) heap: Heap,
-    pub(super) seen: SeenTable,
-    /// The number of scans that have arrived. Each raises `seen` in one slot alone.
-    pub(super) scans_arrived: u64,
-    /// Per slot and origin, the latest stamp that was installed here. Records beyond `seen` arrived ahead of the
-    /// watermark that would have covered them. That watermark never comes if the origin has fallen silent.
-    pub(super) heard: SeenTable,
-    /// The slots that were dropped since the current origin began to stamp here.
-    dropped: SlotSet,
-    /// A time under all stamps of the current origin.
-    pub(super) birth: Time,
     /// The latest forgotten record whose key had the same hash as that of a collection.
     collided: Stamp,
-    /// The frontier up to which the region that was added last counts as new.
-    pub(super) welcomes_until: Option<Time>,
-    /// The regions that count as new until then, with one bit for each id.
-    pub(super) welcomed: u64,
-    /// The slots that the node owned when the frontier was last computed; `None` means all.
-    owned: Option<Arc<SlotSet>>,
     graveyard: Graveyard,
-    traces: SlotTraces,
-    lists: Lists,
     evictor: Evictor,
     /// The last compressed entry that was read while this lock is held, without its compression.
     pub(super) unpacked: Vec<u8>,
@@ -200,20 +177,10 @@ impl Stripe {
         Self {
             tables: slots.iter().map(|_| SlotTable::new()).collect(),
             heap: Heap::new(),
-            birth: hlc.last(),
-            hlc,
+            knowledge: Knowledge::new(slots.clone(), hlc, settings.clone()),
             log: Log::new(log_records),
-            seen: SeenTable::new(slots.clone()),
-            scans_arrived: 0,
-            heard: SeenTable::new(slots.clone()),
-            dropped: SlotSet::new(),
             collided: Stamp::ZERO,
-            welcomes_until: None,
-            welcomed: 0,
-            owned: None,
-            graveyard: Graveyard::new(slots.clone()),
-            traces: SlotTraces::default(),
-            lists: Lists::default(),
+            graveyard: Graveyard::default(),
             evictor: Evictor::new(&slots, order),
             unpacked: Vec::new(),
             census: Census::default(),
@@ -257,12 +224,18 @@ impl Stripe {
 
     /// Returns what has arrived, slot by slot, except what is stamped here.
     pub const fn seen(&self) -> &SeenTable {
-        &self.seen
+        self.knowledge.seen()
+    }
+
+    /// Returns the origin of new stamps.
+    #[inline(always)]
+    pub(super) const fn origin(&self) -> Origin {
+        self.knowledge.origin()
     }
 
     /// Returns the greatest stamp that was ever forgotten in a slot.
     pub fn floor(&self, slot: Slot) -> Stamp {
-        self.table(slot).floor.stamp()
+        self.table(slot).floor
     }
 
     /// Returns the bytes that a key's entry costs, including its share of the table; `None` if the key has no value.
@@ -288,19 +261,23 @@ impl Stripe {
 
     /// Returns a time below all stamps that will be issued here from this call on.
     pub fn watermark(&mut self, now: Time) -> Time {
-        self.hlc.watermark(now)
+        self.knowledge.hlc.watermark(now)
     }
 
     /// Returns the latest time that was stamped here, or the start of this incarnation if there was no stamp.
     pub const fn issued(&self) -> Time {
-        self.hlc.issued()
+        self.knowledge.hlc.issued()
     }
 
     /// Returns a stamp for a write to a key whose latest stamp is `held`.
     #[inline(always)]
     pub(super) fn issue(&mut self, slot: Slot, held: Stamp, now: Time) -> Stamp {
         let above = held.time.max(self.table(slot).bound());
-        if self.joint == Joint::Off { self.hlc.issue(now, above) } else { self.issue_joint(slot, held, above, now) }
+        if self.joint == Joint::Off {
+            self.knowledge.hlc.issue(now, above)
+        } else {
+            self.issue_joint(slot, held, above, now)
+        }
     }
 
     /// Returns the stamp of the current change. Another one is needed only if a key, or the floor, is later.
@@ -311,7 +288,7 @@ impl Stripe {
             return stamp;
         }
         // Above all keys of the slot, since any of them may be next.
-        let stamp = self.hlc.issue(now, above.max(self.table(slot).newest));
+        let stamp = self.knowledge.hlc.issue(now, above.max(self.table(slot).newest));
         self.joint = Joint::At(stamp);
         stamp
     }
@@ -538,11 +515,8 @@ impl Stripe {
     pub(super) fn log_change(&mut self, slot: Slot, item: Item) {
         let (table, stamp) = (self.table_mut(slot), item.stamp());
         table.newest = table.newest.max(stamp.time);
-        if stamp.origin != self.hlc.origin() {
-            self.heard.advance_slot(slot, stamp.origin, stamp.time);
-            if stamp.time <= self.settings.frontier() {
-                self.note_unsent(Time::from_ntp64(stamp.time.ntp64().saturating_sub(1)));
-            }
+        if stamp.origin != self.origin() {
+            self.knowledge.note_heard(slot, stamp);
         }
         if self.joint == Joint::Off || self.log.last() != Some(item) {
             self.append(item);
@@ -561,7 +535,7 @@ impl Stripe {
         self.log.append(item);
         self.appended.store(self.log.end().distance(LogPosition::default()), Relaxed);
         self.has_news = true;
-        if item.stamp().origin.region() == self.hlc.origin().region() {
+        if item.stamp().origin.region() == self.origin().region() {
             (self.has_own_news, self.own_end) = (true, self.log.end());
         }
     }
@@ -640,8 +614,7 @@ impl Stripe {
             + self.collections.bytes
             + self.table_bytes
             + self.graveyard.queue_bytes()
-            + self.traces.bytes
-            + self.lists.bytes
+            + self.knowledge.bytes()
             + self.fills.tokens.bytes()
             + self.evictor.bytes()
     }
@@ -669,7 +642,7 @@ impl Stripe {
     /// Publishes the memory use of this stripe to the shared totals.
     pub(super) fn publish(&mut self) {
         let (used, removals) = (self.used_bytes(), self.collections.removed_bytes);
-        let tombstones = self.graveyard.bytes() + removals + self.traces.bytes;
+        let tombstones = self.graveyard.bytes() + removals + self.knowledge.trace_bytes();
         if used != self.published_bytes {
             self.settings.used_bytes.fetch_add(used.wrapping_sub(self.published_bytes), Relaxed);
             self.published_bytes = used;

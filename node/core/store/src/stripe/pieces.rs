@@ -1,16 +1,17 @@
 //! What arrives for a collection from other nodes: its pieces, records of its key, and the end of a whole slot.
 
-use clock::{Incarnation, Stamp, Time};
+use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{
-    Sender, Source, Stripe, WholeEnd,
+    Stripe, WholeEnd,
+    arrival::{Arrival, Facts},
     collections::{Open, shape_of},
-    knowledge::{Arrival, Knowledge},
     merged::Before,
 };
 use crate::{
     collection::{Collection, Content, Head, Shape, Staged, Stored, Witness},
+    knowledge::{Sender, Source},
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
     progress::{Known, Seen, Trace},
@@ -41,7 +42,8 @@ impl Stripe {
     /// keep the former collection until then.
     fn precedes_replacement(&self, at: Address, key: &[u8], content: &Content<'_>, sender: Sender<'_>) -> bool {
         let is_on_its_way = |stamp: &Stamp| {
-            sender.region.is_some_and(|region| region != stamp.origin.region()) && !self.has_seen(at.slot, *stamp)
+            sender.region.is_some_and(|region| region != stamp.origin.region())
+                && !self.knowledge.has_seen(at.slot, *stamp)
         };
         let Some(replacement) = content.replacement().filter(is_on_its_way) else { return false };
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
@@ -57,7 +59,7 @@ impl Stripe {
         let is_replaced = match held.and_then(|held| self.stored(held)).map(|stored| stored.head()) {
             Some(head) => {
                 // A forgotten delete may lie between the two creations.
-                let is_awaited = head.born < sent.named && !self.has_seen(slot, sent.named);
+                let is_awaited = head.born < sent.named && !self.knowledge.has_seen(slot, sent.named);
                 let may_be_anew = is_awaited && head.cleared < head.born && head.born <= sent.gone;
                 sent.cleared > head.cleared
                     || sent.dropped != head.dropped
@@ -95,7 +97,7 @@ impl Stripe {
         let mut open = self.open_for_piece(&arrival, found);
         let collection = &mut *open.collection;
         let before = Before::of(&collection.head, found.is_some(), was_value);
-        let knowledge = Knowledge::new(self, &arrival, &collection.head, found.is_none());
+        let knowledge = Facts::new(self, &arrival, &collection.head, found.is_none());
         let mut merged = match staged {
             Some(staged) => collection.merge_staged(content, staged, &knowledge),
             None => collection.merge(content, &knowledge),
@@ -136,20 +138,21 @@ impl Stripe {
         if found.is_none() {
             // A remainder is older than the write that has named it. Mere changes do not show that it was one.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
-            let is_new = has_all && !self.has_had(at.slot, content.head.named) && !self.has_fallen_behind(arrival);
+            let is_new =
+                has_all && !self.knowledge.has_had(at.slot, content.head.named) && !self.has_fallen_behind(arrival);
             let (region, floor) = (written.origin.region(), self.floor(at.slot));
-            let has_had_any = self.known_of(at.slot, region) > Time::ZERO && !is_new;
-            if self.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
+            let has_had_any = self.knowledge.known_of(at.slot, region) > Time::ZERO && !is_new;
+            if self.knowledge.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
                 // Nothing that was forgotten here has ended a part of this collection.
                 // Agreement: but a newcomer may bring a key that this node has evicted, and that other regions hold.
-                let is_newcomer = sender.region.is_some_and(|region| self.is_newcomer(at.slot, region));
+                let is_newcomer = sender.region.is_some_and(|region| self.knowledge.is_newcomer(at.slot, region));
                 if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() {
                     head.lost = Time::ZERO;
                 }
                 // A member may still repeat the changes of an earlier one. A small creation leaves out what ended them.
                 if !content.is_small_creation()
-                    || self.is_newcomer(at.slot, region)
-                    || self.members() & bit(region) == 0
+                    || self.knowledge.is_newcomer(at.slot, region)
+                    || self.knowledge.members() & bit(region) == 0
                 {
                     head.gone = Stamp::ZERO;
                 }
@@ -168,8 +171,8 @@ impl Stripe {
     fn has_fallen_behind(&self, &Arrival { at, key, content, sender, .. }: &Arrival<'_>) -> bool {
         content.is_whole()
             && content.arrived < self.floor(at.slot).time.min(self.settings.frontier())
-            && sender.region.is_some_and(|region| !self.is_newcomer(at.slot, region))
-            && sender.seen.is_none_or(|seen| self.doubt_at(seen, at.slot, key) > Time::ZERO)
+            && sender.region.is_some_and(|region| !self.knowledge.is_newcomer(at.slot, region))
+            && sender.seen.is_none_or(|seen| self.knowledge.doubt_at(seen, at.slot, key) > Time::ZERO)
     }
 
     /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has
@@ -178,12 +181,12 @@ impl Stripe {
         let &Arrival { at, key, content, sender, .. } = arrival;
         if is_behind && (sender.is_scanning || content.ends_only_seen && sender.source == Source::Region) {
             // A scan would have brought their traces. And a trace of what all regions have seen would only spread doubt.
-            self.floor_mut(at.slot).note_untraced(gone);
+            self.knowledge.note_untraced(at.slot, gone);
         } else if is_behind && sender.source != Source::Original {
-            self.add_traces(at.slot, &[Trace::of_key(key)], gone);
+            self.knowledge.add_traces(at.slot, &[Trace::of_key(key)], gone);
         } else if sender.source != Source::Region && content.ends_only_seen {
             // Finality: another node of this region has forgotten first, so this one may never do that itself.
-            self.note_settled(at.slot, gone, self.to_list(at.slot, key, gone));
+            self.knowledge.note_settled(at.slot, gone, self.knowledge.to_list(at.slot, key, gone));
         }
     }
 
@@ -192,16 +195,12 @@ impl Stripe {
         let Head { expiry, expiry_stamp, named, .. } = sent.head;
         // It may have expired here while the region that has extended it was removed.
         let is_extended = named < expiry_stamp
-            && !self.has_seen(slot, expiry_stamp)
+            && !self.knowledge.has_seen(slot, expiry_stamp)
             && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
-        let is_ended = self.list(slot).is_some_and(|list| list.has(Trace::of_key(key)));
+        let is_ended = self.knowledge.list(slot).is_some_and(|list| list.has(Trace::of_key(key)));
         // A region that may not have the key may have reported it as seen.
-        is_extended && !is_ended && self.has_seen(slot, named)
-            || self.prefixes.rule(key).lists(self.hlc.origin().region())
-    }
-
-    pub(super) fn may_stamp(&self, slot: Slot) -> bool {
-        self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
+        is_extended && !is_ended && self.knowledge.has_seen(slot, named)
+            || self.prefixes.rule(key).lists(self.origin().region())
     }
 
     /// Returns the conflict of a piece with all that readers see of its key, or with its delete, if there is one.
@@ -217,13 +216,19 @@ impl Stripe {
         if held.kind() == Kind::Tombstone && !held.is_collection() {
             // The other region may never see this conflict: after the merge, the delete travels inside a piece.
             let outlasts = cleared < own && own < top && !sent.shape.is_string() && sent.has_live_member();
-            return (outlasts && self.are_concurrent(slot, own, top, sender.row)).then_some((Clash::Delete, own, top));
+            return (outlasts && self.knowledge.are_concurrent(slot, own, top, sender.row)).then_some((
+                Clash::Delete,
+                own,
+                top,
+            ));
         }
-        if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
+        if !held.is_readable(now.unix_ms()) || !self.knowledge.is_news(slot, top) {
             return None;
         }
         let is_same = |shape: Shape| shape == sent.shape || shape.is_string() && sent.is_plain();
-        if !shape_of(held).map_or(sent.shape.is_string(), is_same) && self.are_concurrent(slot, own, top, sender.row) {
+        if !shape_of(held).map_or(sent.shape.is_string(), is_same)
+            && self.knowledge.are_concurrent(slot, own, top, sender.row)
+        {
             return Some((Clash::Type, own, top));
         }
         let has_until = |stored: Stored<'_>| stored.head().cleared < cleared && stored.has_any_until(cleared.time);
@@ -245,7 +250,8 @@ impl Stripe {
                 |head: &Head| head.born > record.stamp || head.top > record.stamp && !head.latest.covers(record.stamp);
             stored.is_some_and(|stored| !stored.shape().is_string() && is_later(&stored.head()))
         };
-        let is_of_string = || !self.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
+        let is_of_string =
+            || !self.knowledge.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
         let ends = record.state == State::Evicted && is_replaced() && is_of_string();
         if ends { Record { state: State::Tombstone, ..record } } else { record }
     }
@@ -258,7 +264,7 @@ impl Stripe {
         row: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let is_of_older = self.settings.is_older(record.stamp.origin.region()) && self.may_stamp(at.slot);
+        let is_of_older = self.settings.is_older(record.stamp.origin.region()) && self.knowledge.may_stamp(at.slot);
         let before = is_of_older.then(|| self.patched_value(at, record.key)).flatten();
         let outcome = self.merge_record(at, record, row, now)?;
         if let Some((value, expiry)) = before.and_then(|it| self.patched_value(at, record.key).filter(|new| *new != it))
@@ -280,7 +286,7 @@ impl Stripe {
         let (Record { key, stamp, .. }, is_marker) = (*record, record.state.kind() == Kind::Evicted);
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return Ok(Outcome::Stale) };
-        let (head, is_news) = (stored.head(), !self.has_seen(at.slot, stamp));
+        let (head, is_news) = (stored.head(), !self.knowledge.has_seen(at.slot, stamp));
         let is_known = head.latest.covers(stamp) || !is_news;
         if is_known && (is_marker || stamp <= head.cleared) {
             return Ok(Outcome::Stale);
@@ -293,7 +299,9 @@ impl Stripe {
         let conflict = straddled.or_else(|| self.is_other_type(held, record).then_some((Clash::Type, top, stamp)));
         let outlasts = !is_marker && !is_string && held.kind() == Kind::Value && top > stamp;
         let conflict = conflict.or(outlasts.then_some((Clash::Delete, top, stamp)));
-        if let Some(conflict) = conflict.filter(|(_, held, _)| self.are_concurrent(at.slot, *held, stamp, row)) {
+        if let Some(conflict) =
+            conflict.filter(|(_, held, _)| self.knowledge.are_concurrent(at.slot, *held, stamp, row))
+        {
             self.note_conflict(key, conflict, now);
         }
         let (is_withheld, mut lacked) = (self.prefixes.rule(key).is_withheld(), None);
@@ -347,7 +355,7 @@ impl Stripe {
     fn drop_older(&mut self, at: Address, key: &[u8], until: Time, end: WholeEnd<'_>) {
         let Some(held) = self.find(at, key).map(|handle| Entry::at(&self.heap, handle)) else { return };
         let (is_value, newest, is_copy) = (held.kind() == Kind::Value, held.stamp(), end.source == Source::Original);
-        let serves = end.source == Source::Region && self.fetches(key, end.now) && self.may_stamp(at.slot);
+        let serves = end.source == Source::Region && self.fetches(key, end.now) && self.knowledge.may_stamp(at.slot);
         let stamp = serves.then(|| self.issue(at.slot, newest, Time::ZERO));
         self.change_collection(at, key, |collection| {
             collection.drop_in_doubt(if is_copy { Time::MAX } else { until }, end.floor);
@@ -382,7 +390,8 @@ impl Stripe {
             }
             return true;
         }
-        let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
+        let stamp =
+            (is_lost && is_value && self.knowledge.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
         let (mut has_changed, fetches) = (false, self.settings.takes_remainders(end.now));
         self.change_collection(at, key, |collection: &mut Collection| {
             match stamp {

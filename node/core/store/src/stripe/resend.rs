@@ -17,8 +17,6 @@ use crate::{memory::Item, records::Address};
 pub(crate) struct Resends {
     /// When a slot last turned out to have a record that other regions may lack.
     slots: BTreeMap<Slot, Time>,
-    /// The highest base before one was lowered. Replicas may still count records up to it as seen.
-    former_base: Time,
     /// The slots in which this node has regained values or dropped fills as a replica.
     regained: SlotSet,
 }
@@ -43,31 +41,16 @@ impl Resends {
         self.regained.remove(slot);
     }
 
-    /// Notes the base of `seen` before it is lowered.
-    pub(crate) fn note_base(&mut self, base: Time) {
-        self.former_base = self.former_base.max(base);
-    }
-
-    /// Returns whether replicas may count a stamp as seen because of a former base.
-    pub(super) fn is_under_former_base(&self, stamp: Stamp) -> bool {
-        stamp.time <= self.former_base
-    }
-
-    /// Returns whether a base was lowered, so that `seen` may leave out what has arrived.
-    pub(super) fn has_former_base(&self) -> bool {
-        self.former_base > Time::ZERO
-    }
-
     /// Lowers all times to `limit` at most.
     pub(crate) fn lower(&mut self, limit: Time) {
-        self.slots.values_mut().chain([&mut self.former_base]).for_each(|time| *time = limit.min(*time));
+        self.slots.values_mut().for_each(|time| *time = limit.min(*time));
     }
 }
 
 impl Stripe {
     /// Passes a record on to the nodes that copy this one.
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
-        if self.hlc.origin().incarnation() == Incarnation::UNBORN {
+        if self.origin().incarnation() == Incarnation::UNBORN {
             self.resends.note_differing(at.slot);
         } else {
             let stamp = self.log_again(at, now);
@@ -80,7 +63,7 @@ impl Stripe {
     /// not have got it.
     pub(super) fn pass_on_regained(&mut self) {
         for slot in mem::take(&mut self.resends.regained).iter() {
-            let unseen = self.hlc.issue(Time::ZERO, Time::ZERO);
+            let unseen = self.knowledge.hlc.issue(Time::ZERO, Time::ZERO);
             self.note_fills_dropped(slot, unseen.time);
             self.log_reset(slot);
         }
@@ -94,7 +77,7 @@ impl Stripe {
 
     /// Names a key in the log under a new stamp, which no consumer has seen.
     fn log_again(&mut self, at: Address, now: Time) -> Stamp {
-        let stamp = self.hlc.issue(now, Time::ZERO);
+        let stamp = self.knowledge.hlc.issue(now, Time::ZERO);
         self.log_change(at.slot, Item::regained(at, stamp));
         stamp
     }

@@ -1,6 +1,6 @@
 //! The work of one stripe when its node is [restamped](crate::node::restamp).
 
-use clock::{Hlc, Incarnation, Origin, Stamp, Time};
+use clock::{Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{Stripe, whole::Kept};
@@ -66,7 +66,7 @@ impl Restamping {
 impl Stripe {
     pub(crate) fn ahead(&self, horizon: Time) -> Ahead {
         let beyond = |time: Time| if time > horizon { time } else { Time::ZERO };
-        let mut ahead = Ahead { latest: beyond(self.hlc.last()), ..Ahead::default() };
+        let mut ahead = Ahead { latest: beyond(self.knowledge.hlc.last()), ..Ahead::default() };
         for slot in self.slots_ahead(horizon) {
             let (mut records, mut latest) = (0, beyond(self.table(slot).bound()));
             for (stamp, _) in self.entries_ahead(slot, horizon) {
@@ -81,14 +81,11 @@ impl Stripe {
         self.sweep_flushed(usize::MAX);
         self.drop_fills_ahead(horizon);
         let ahead = self.ahead(horizon);
-        let (former, reached) = (self.hlc.origin(), self.hlc.last());
+        let (former, reached) = (self.origin(), self.knowledge.hlc.last());
         self.lower_times(origin, limit, |stamp| stamp.time > horizon);
-        self.hlc.observe(limit);
-        if former != origin && former.incarnation() != Incarnation::UNBORN {
-            // Everything that the former origin stamped was stamped here.
-            let slots = self.slots.clone();
-            self.seen.advance(&slots, former, reached.min(limit));
-        }
+        self.knowledge.hlc.observe(limit);
+        // Everything that the former origin stamped was stamped here.
+        self.knowledge.advance(&self.slots, former, reached.min(limit));
         let slots = self.slots_ahead(horizon);
         self.lower_floors(&slots, limit, horizon);
         self.restamp_entries(&slots, limit, horizon);
@@ -110,16 +107,13 @@ impl Stripe {
         if slots.iter().all(|slot| self.table(*slot).bound() <= horizon) {
             return;
         }
-        let floor = self.hlc.issue(limit, Time::ZERO);
+        let floor = self.knowledge.hlc.issue(limit, Time::ZERO);
         self.lower_flushes(horizon, |_| floor);
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
         for slot in ahead {
-            let table = self.table_mut(slot);
-            let is_withheld = table.floor.withheld() > horizon;
-            table.floor.lower_to(floor);
-            table.floor.lower_untraced(floor);
-            table.floor.note_untraced(floor);
-            self.note_forgotten(slot, floor, is_withheld, true);
+            let is_withheld = self.knowledge.floor_parts(slot).withheld() > horizon;
+            self.table_mut(slot).floor = floor;
+            self.knowledge.restamp_floor(slot, floor, is_withheld);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
             let item = Item::key(slot, KeyHash::ZERO, floor);
@@ -134,7 +128,7 @@ impl Stripe {
         entries.sort_unstable_by_key(|(stamp, slot, _)| (*stamp, *slot));
         for slot in slots {
             let table = self.table_mut(*slot);
-            table.newest = limit.max(table.floor.stamp().time);
+            table.newest = limit.max(table.floor.time);
         }
         let mut collections = Vec::new();
         for (_, slot, mut handle) in entries {
@@ -142,7 +136,7 @@ impl Stripe {
                 collections.push((slot, Entry::at(&self.heap, handle).key().to_vec()));
                 continue;
             }
-            let stamp = self.hlc.issue(limit, Time::ZERO);
+            let stamp = self.knowledge.hlc.issue(limit, Time::ZERO);
             // If the life itself lies in the future, it gets the new stamp together with its parts. Otherwise only the
             // part gets it.
             let begins = Entry::at(&self.heap, handle).stamp().time > horizon;
@@ -171,15 +165,16 @@ impl Stripe {
         self.sweep_flushed(usize::MAX);
         self.drop_fills_ahead(horizon);
         let (ahead, limit) = (self.ahead(horizon), birth.max(self.latest_under(horizon)));
-        self.lower_times(self.hlc.origin(), limit, |stamp| restamping.has_replaced(stamp));
+        self.lower_times(self.origin(), limit, |stamp| restamping.has_replaced(stamp));
         for slot in self.slots_ahead(horizon) {
             if self.entries_ahead(slot, horizon).any(|(stamp, _)| !restamping.has_replaced(stamp)) {
                 self.clear_slot(slot);
             }
-            let table = self.table_mut(slot);
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
-            let floor = table.floor.stamp();
-            table.floor.lower_to(Stamp { time: if floor.time > horizon { birth } else { floor.time }, ..floor });
+            let floor = self.floor(slot);
+            let floor = Stamp { time: if floor.time > horizon { birth } else { floor.time }, ..floor };
+            self.table_mut(slot).floor = floor;
+            self.knowledge.lower_floor(slot, floor);
         }
         self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();
@@ -213,7 +208,7 @@ impl Stripe {
             dropped += before - self.table(slot).handles().count();
             let newest = self.entries_ahead(slot, Time::ZERO).map(|(stamp, _)| stamp.time).max();
             let table = self.table_mut(slot);
-            table.newest = newest.unwrap_or_default().max(table.floor.stamp().time);
+            table.newest = newest.unwrap_or_default().max(table.floor.time);
         }
         self.publish();
         dropped
@@ -222,29 +217,24 @@ impl Stripe {
     /// Lowers to `limit` everything that lies in the future, except records and floors, and forgets the log
     /// items whose stamp is `gone`. New stamps have `origin` from here on.
     fn lower_times(&mut self, origin: Origin, limit: Time, gone: impl Fn(Stamp) -> bool) {
-        self.hlc = Hlc::new(origin, self.hlc.last().min(limit));
-        self.seen.lower(limit);
-        self.heard.lower(limit);
+        self.knowledge.lower(origin, limit);
         self.log.forget(limit, gone);
-        self.graveyard.lower(limit);
-        self.lower_traces(limit);
         self.resends.lower(limit);
         self.settings.lower_full_until(limit);
         self.lower_waits(limit);
-        self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));
     }
 
     /// Returns the latest time under the horizon that was stamped here or heard of.
     pub(crate) fn latest_under(&self, horizon: Time) -> Time {
         let tables = self.slots.iter().map(|slot| self.table(slot));
-        let of_tables = tables.flat_map(|table| [table.newest, table.floor.stamp().time, table.flushed]);
+        let of_tables = tables.flat_map(|table| [table.newest, table.floor.time, table.flushed]);
         // In these slots the newest time lies in the future, and hides all others.
         let hidden = self.slots_ahead(horizon);
         let hidden = hidden.iter().flat_map(|slot| self.entries_ahead(*slot, Time::ZERO)).map(|(stamp, _)| stamp.time);
         // A record that was overwritten by one of the future is only in the log: the clock has advanced since.
-        let times = of_tables.chain(hidden).chain(self.log.times()).chain([self.hlc.last()]);
+        let times = of_tables.chain(hidden).chain(self.log.times()).chain([self.knowledge.hlc.last()]);
         let times = times.filter(|time| *time <= horizon);
-        let seen = [&self.seen, &self.heard].map(|table| table.latest_under(horizon));
+        let seen = [self.seen(), self.knowledge.heard()].map(|table| table.latest_under(horizon));
         times.chain(seen).max().unwrap_or(Time::ZERO)
     }
 

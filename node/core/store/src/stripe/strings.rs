@@ -9,11 +9,12 @@
 use clock::{Stamp, Time};
 
 use super::{
-    EditError, Joint, Sender, Stripe,
+    EditError, Joint, Stripe,
     collections::{Open, shape_of},
 };
 use crate::{
     collection::{Content, Patch, Shape, Sharing},
+    knowledge::Sender,
     memory::{Entry, HeapFull},
     progress::Seen,
     records::{Address, Expiry, Kind, Outcome, Part, Record, State},

@@ -24,7 +24,7 @@ impl Stripe {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
             let (are_too_many, are_far_too_many) = self.settings.has_too_many_removals();
-            if !(is_due || are_far_too_many || are_too_many && time.after(REMOVAL_SPARED) < self.hlc.last()) {
+            if !(is_due || are_far_too_many || are_too_many && time.after(REMOVAL_SPARED) < self.knowledge.hlc.last()) {
                 return is_more;
             }
             self.collections.untidy.pop_front();
@@ -68,14 +68,14 @@ impl Stripe {
         });
         self.is_quiet = false;
         if greatest > Stamp::ZERO {
-            let is_early = !is_due && !self.is_behind_frontier(at.slot, greatest.time);
+            let is_early = !is_due && !self.knowledge.is_behind_frontier(at.slot, greatest.time);
             self.counters.forgotten_early += u64::from(is_early);
             if is_early {
-                self.add_traces(at.slot, &traces, greatest);
+                self.knowledge.add_traces(at.slot, &traces, greatest);
                 self.publish();
             } else {
-                self.note_settled(at.slot, greatest, self.to_list(at.slot, key, greatest));
-                self.note_absent(at.slot);
+                self.knowledge.note_settled(at.slot, greatest, self.knowledge.to_list(at.slot, key, greatest));
+                self.knowledge.note_absent(at.slot);
             }
         }
         is_more_due
@@ -134,7 +134,7 @@ impl Stripe {
     pub(super) fn expire_collection(&mut self, at: Address, key: &[u8], end: Stamp) {
         let (mut needed, mut greatest) = (None, Stamp::ZERO);
         self.change_collection(at, key, |it| (needed, greatest) = (it.expire(end), it.head.greatest()));
-        if let Some(lifetime) = needed.filter(|_| self.may_stamp(at.slot)) {
+        if let Some(lifetime) = needed.filter(|_| self.knowledge.may_stamp(at.slot)) {
             let stamp = self.issue(at.slot, greatest, self.collections.due.now);
             self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             self.change_collection(at, key, |collection| collection.renew(lifetime, stamp));
@@ -149,9 +149,10 @@ impl Stripe {
 
     /// Gives a new stamp to what a collection has beyond `horizon`.
     pub(super) fn restamp_collection(&mut self, slot: Slot, key: &[u8], limit: Time, horizon: Time) {
-        let (at, stamp) = (self.address(slot, key), self.hlc.issue(limit, Time::ZERO));
+        let (at, stamp) = (self.address(slot, key), self.knowledge.hlc.issue(limit, Time::ZERO));
         let stored = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle)));
-        let has_begun = stored.is_some_and(|stored| stored.head().has_begun(|named| self.has_seen(slot, named)));
+        let has_begun =
+            stored.is_some_and(|stored| stored.head().has_begun(|named| self.knowledge.has_seen(slot, named)));
         self.change_collection(at, key, |collection| collection.restamp(horizon, stamp, has_begun));
         self.log_change(slot, Item::key(slot, at.hash, stamp));
         // A replica drops what it holds of the key, so it needs all of it.

@@ -109,7 +109,7 @@ impl Stripe {
     pub fn version(&mut self, at: Address, key: &[u8], now: Time) -> Option<Stamp> {
         let Some(held) = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle)) else {
             let changes = self.vacancies.changes(at);
-            return (changes > 0).then(|| Stamp { time: Time::from_ntp64(changes), origin: self.hlc.origin() });
+            return (changes > 0).then(|| Stamp { time: Time::from_ntp64(changes), origin: self.origin() });
         };
         // A late change of a member leaves the stamp as it is. So their number is mixed into its highest bits.
         let late = self.stored(held).map_or(0, |stored| u64::from(stored.head().late) << 48);

@@ -235,8 +235,7 @@ impl Stripe {
     #[inline]
     pub(crate) fn change_end(&self, position: LogPosition, first: Item) -> LogPosition {
         let has_arrived = |item: Item| {
-            item.stamp().origin != self.hlc.origin()
-                || matches!(item.subject(), Subject::Regained(_) | Subject::Reset(_))
+            item.stamp().origin != self.origin() || matches!(item.subject(), Subject::Regained(_) | Subject::Reset(_))
         };
         let (mut end, mut last, mut is_arrival) = (position.next(), first, has_arrived(first));
         while let Some(item) = self.log.item(end) {
@@ -297,7 +296,8 @@ impl Stripe {
     /// Returns whether an item of the log may name a removal of which only a trace is left. Only a scan sends those.
     #[inline]
     pub(crate) fn is_traced(&self, item: Item) -> bool {
-        let is_under = |at: &Address| self.traces(at.slot).is_some_and(|traces| item.stamp().time <= traces.latest);
+        let is_under =
+            |at: &Address| self.knowledge.traces(at.slot).is_some_and(|traces| item.stamp().time <= traces.latest);
         let has_purged = |held| self.stored(held).is_some_and(|stored| item.stamp() <= stored.head().gone);
         item.address().filter(is_under).is_some_and(|at| self.entries_at(at).any(has_purged))
     }
@@ -334,7 +334,7 @@ impl Stripe {
 
     /// Returns whether a scan sends a record to a consumer that has seen `since`.
     pub(crate) fn is_wanted(&self, stamp: Stamp, whole: bool, since: &Seen) -> bool {
-        let foreign = stamp.origin.region() != self.hlc.origin().region();
+        let foreign = stamp.origin.region() != self.origin().region();
         if foreign && self.settings.is_sabotaged(Sabotage::OriginScan) {
             return false;
         }

@@ -23,22 +23,11 @@ use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
+    knowledge::Source,
     memory::{Entry, Handle, Item},
     progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
     records::{Address, Kind, Part, Reach, Sabotage},
 };
-
-/// What the source of a feed is to this node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Source {
-    /// The node that this one copies: its primary, or the giver of slots.
-    #[default]
-    Original,
-    /// A replica that returns records. It stamps nothing, so its watermarks are ignored.
-    Replica,
-    /// Another region.
-    Region,
-}
 
 /// The keys that a source has sent.
 pub(crate) type Kept = HashSet<Box<[u8]>>;
@@ -140,7 +129,7 @@ impl Stripe {
             let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
-        let [has, has_for_own] = self.seen_against(slot, &forgotten, end, matrix);
+        let [has, has_for_own] = self.knowledge.seen_against(slot, &forgotten, (source, seen), matrix);
         let untraced = |told: &Told| {
             let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
             parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))
@@ -156,7 +145,7 @@ impl Stripe {
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
-        let (doubts, own) = (judge.others, self.hlc.origin().region());
+        let (doubts, own) = (judge.others, self.origin().region());
         let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
@@ -176,22 +165,17 @@ impl Stripe {
         // is early: then a third region may still send what was deleted.
         let may_wait = whole.is_incomplete && forgotten.regions != u64::MAX;
         if (doubts.records > Time::ZERO || is_refilled) && !may_wait {
-            let before = self.forgotten(slot);
-            self.inherit(slot, &forgotten, floor.time);
+            let before = self.knowledge.forgotten(slot);
+            self.knowledge.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
-            has_changed |= source != Source::Original && self.forgotten(slot) != before;
+            has_changed |= source != Source::Original && self.knowledge.forgotten(slot) != before;
             match end.told {
-                Some(told) => has_changed |= self.inherit_traces(slot, told) && source != Source::Original,
-                None => {
-                    self.floor_mut(slot).note_untraced(floor);
-                    if forgotten.is_early() || forgotten.regions == u64::MAX {
-                        self.floor_mut(slot).note_untraced_early(floor.time);
-                    }
-                }
+                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told) && source != Source::Original,
+                None => self.knowledge.inherit_untraced(slot, &forgotten, floor),
             }
             if floor > self.floor(slot) {
                 has_changed = true;
-                self.floor_mut(slot).raise(floor);
+                self.table_mut(slot).raise_floor(floor);
                 let table = self.table_mut(slot);
                 table.newest = table.newest.max(floor.time);
                 // The source may have forgotten records before all regions had seen them.
@@ -207,14 +191,14 @@ impl Stripe {
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
-        self.inherit_absent(slot, &told.known, source == Source::Original);
+        self.knowledge.inherit_absent(slot, &told.known, source == Source::Original);
         let has_missed = |(origin, time): (Origin, Time)| {
-            origin != self.hlc.origin()
+            origin != self.origin()
                 && told.traces.may_have_writes_of(origin.region())
-                && self.seen.at(slot, origin) < time.min(told.traces.latest)
+                && self.seen().at(slot, origin) < time.min(told.traces.latest)
         };
         let is_needed = source == Source::Original || seen.iter().any(has_missed);
-        if is_needed && self.inherit_traces(slot, told) && source != Source::Original {
+        if is_needed && self.knowledge.inherit_traces(slot, told) && source != Source::Original {
             self.log_reset(slot);
         }
     }
@@ -223,7 +207,7 @@ impl Stripe {
     fn doubt_of(&self, entry: Entry<'_>, judge: &Judge<'_>) -> Time {
         let region = entry.stamp().origin.region();
         // Only a value can be wrong to keep.
-        let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
+        let is_own = region == self.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
         let untraced = judge.without_trace(entry.key());
         let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
         let doubts = if is_own { own } else { others };
@@ -277,9 +261,12 @@ impl Stripe {
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
                     let traces = self.traces_of(entry);
-                    self.note_lost(slot, stamp.time, true);
-                    self.add_traces(slot, &traces, stamp);
-                    writes.into_iter().chain([stamp]).for_each(|it| self.note_forgotten(slot, it, is_withheld, true));
+                    self.knowledge.note_lost(slot, stamp.time, true);
+                    self.knowledge.add_traces(slot, &traces, stamp);
+                    writes
+                        .into_iter()
+                        .chain([stamp])
+                        .for_each(|it| self.knowledge.note_forgotten(slot, it, is_withheld, true));
                 }
                 asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
             }
@@ -311,8 +298,8 @@ impl Stripe {
         end: WholeEnd<'_>,
         lost: Time,
     ) -> bool {
-        self.note_lost(slot, lost, true);
-        self.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
+        self.knowledge.note_lost(slot, lost, true);
+        self.knowledge.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
         let is_unsent = |key: &[u8]| !whole.kept.contains(key) || whole.partial.contains(key);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && is_unsent(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
@@ -366,7 +353,7 @@ impl Stripe {
         self.fills.tokens.void_slot(slot);
         let gone = self.handles_where(slot, |entry| {
             let stamp = entry.stamp();
-            entry.is_fill() && stamp.origin != self.hlc.origin() && whole.fills.get(entry.key()) != Some(&stamp)
+            entry.is_fill() && stamp.origin != self.origin() && whole.fills.get(entry.key()) != Some(&stamp)
         });
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
     }

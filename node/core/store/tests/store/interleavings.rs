@@ -2,7 +2,7 @@
 //!
 //! Each check has a counterpart without the fence or the right order, in which loom finds the failing run.
 
-#[path = "../../src/memory/news.rs"]
+#[path = "../../src/news.rs"]
 mod news;
 #[expect(unreachable_pub, reason = "public in the library")]
 #[path = "../../src/turns.rs"]

@@ -6,7 +6,7 @@ use super::{Merged, Verdict, Witness};
 use crate::{
     collection::{
         Collection, ending,
-        head::{Head, last_at},
+        head::Head,
         leaf::Member,
         order::{Place, Shape},
         piece::{Content, Extent},
@@ -74,7 +74,7 @@ impl Collection {
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
         let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
-        let (floor, mut latest) = (gone.min(last_at(until)), Time::ZERO);
+        let (floor, mut latest) = (gone.min(Stamp::last_at(until)), Time::ZERO);
         if self.may_have_removed(floor) {
             let sent = by_name(piece, self.members.shape);
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {

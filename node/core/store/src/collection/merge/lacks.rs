@@ -6,7 +6,7 @@ use super::{Merged, Witness};
 use crate::{
     collection::{
         Collection,
-        head::{Head, Stamps, last_at},
+        head::{Head, Stamps},
         leaf::Member,
         order::Place,
         piece::{Content, Extent},
@@ -134,7 +134,7 @@ impl Collection {
             let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone)
                 || staged.is_some_and(|staged| staged.has_any_until(head.gone));
             let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
-            let until = if needs_floor { head.gone } else { last_at(head.lost) };
+            let until = if needs_floor { head.gone } else { Stamp::last_at(head.lost) };
             // What a remainder leaves out stays missing.
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);

@@ -4,14 +4,7 @@ use clock::{Stamp, Time};
 
 use super::{Merged, Verdict, Witness};
 use crate::{
-    collection::{
-        Collection, ending,
-        head::{Head, last_at},
-        leaf::Member,
-        piece::Content,
-        staged::Staged,
-        tally::Tally,
-    },
+    collection::{Collection, ending, head::Head, leaf::Member, piece::Content, staged::Staged, tally::Tally},
     records::Clash,
 };
 
@@ -47,7 +40,8 @@ impl Collection {
             gone if self.head.is_lacking() => (gone, self.head.dropped),
             gone => (gone.max(witness.floor_if_repeated(&piece.head)), self.head.dropped),
         };
-        let floor = self.head.cleared.max(gone).max(if dropped > Time::ZERO { last_at(dropped) } else { Stamp::ZERO });
+        let floor =
+            self.head.cleared.max(gone).max(if dropped > Time::ZERO { Stamp::last_at(dropped) } else { Stamp::ZERO });
         if staged.is_none()
             && let Some(stamps) = self.members.adopt(piece.leaf, floor)
         {

@@ -5,7 +5,7 @@ use clock::{Stamp, Time};
 use super::{Witness, forgotten::by_name};
 use crate::collection::{
     Collection,
-    head::{Head, last_at},
+    head::Head,
     leaf::Member,
     order::Shape,
     piece::{Content, Extent},
@@ -47,7 +47,7 @@ impl Collection {
         if may_be_trimmed || witness.is_copy() || self.head.is_lacking() {
             return false;
         }
-        let (sent, floor) = (by_name(piece, piece.shape), piece.head.gone.max(last_at(piece.head.dropped)));
+        let (sent, floor) = (by_name(piece, piece.shape), piece.head.gone.max(Stamp::last_at(piece.head.dropped)));
         let is_missed = |held: Member<'_>, write: Stamp| {
             write > floor.max(self.head.base)
                 && !sent(&held.name).is_some_and(|sent| sent.has_write(|it| it == write))

@@ -30,7 +30,7 @@ pub(crate) use self::{
 };
 use super::{
     Collection,
-    head::{Head, last_at},
+    head::Head,
     piece::{Content, Extent},
     staged::Staged,
 };
@@ -133,7 +133,7 @@ impl Collection {
             self.head.serve_after(self.head.dropped.max(lost));
             self.resend(stamp);
         } else {
-            self.clear(last_at(lost));
+            self.clear(Stamp::last_at(lost));
             self.head.latest.note(stamp);
         }
     }

@@ -9,12 +9,7 @@ use super::{
     members::{Terms, judge_old},
 };
 use crate::{
-    collection::{
-        Collection,
-        head::{Head, last_at},
-        leaf::Member,
-        tally::Tally,
-    },
+    collection::{Collection, head::Head, leaf::Member, tally::Tally},
     records::Clash,
 };
 
@@ -100,7 +95,7 @@ impl<W: Witness> Meeting<'_, W> {
     /// them, unless the source has seen it.
     fn admit_to_remainder(&mut self, head: &mut Head) -> Option<bool> {
         let Self { terms: Terms { gone, dropped, can_vouch, .. }, witness, .. } = *self;
-        let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
+        let unknown = if head.lacks.0.is_empty() { gone.min(Stamp::last_at(dropped)) } else { Stamp::last_at(dropped) };
         if self.sent.terms_in_doubt(&self.held, unknown).is_empty() {
             return Some(false);
         }
@@ -108,11 +103,11 @@ impl<W: Witness> Meeting<'_, W> {
             // Finality: a piece from before a drain is repeated, after all regions have seen the drain.
             return None;
         }
-        let is_whole = can_vouch && witness.is_settled(gone.max(last_at(dropped)));
+        let is_whole = can_vouch && witness.is_settled(gone.max(Stamp::last_at(dropped)));
         if !can_vouch && !witness.is_copy() && self.sent.last_across(dropped).is_none() {
             // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
             self.sent.writes().filter(|it| it.time <= dropped && !witness.has_seen(*it)).for_each(|it| head.lack(it));
-            self.sent.drop_until(last_at(dropped));
+            self.sent.drop_until(Stamp::last_at(dropped));
         } else if !is_whole {
             head.hide_remainder();
         }

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     collection::{
-        head::last_at,
         leaf::Member,
         order::{Place, Shape},
         view::View,
@@ -45,7 +44,7 @@ pub(crate) struct Image {
 impl Image {
     /// Returns the image of all members.
     pub(in crate::collection) fn of(view: View<'_>) -> Self {
-        Self::until(view, last_at(Time::MAX))
+        Self::until(view, Stamp::last_at(Time::MAX))
     }
 
     /// Returns the image of the base and the patches up to a stamp.

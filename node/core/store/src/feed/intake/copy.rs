@@ -4,9 +4,10 @@ use clock::{Stamp, Time};
 
 use super::Intake;
 use crate::{
+    knowledge::Source,
     memory::{Entry, Handle},
     records::{Address, Kind},
-    stripe::{Source, Stripe},
+    stripe::Stripe,
 };
 
 impl Intake {

@@ -31,10 +31,12 @@ pub(super) fn undo(
     let deposed = stripe.prefixes.rule(key).deposed.as_deref().unwrap_or_default();
     let is_deposed =
         |write: &Stamp| deposed.iter().any(|(by, since)| *by == write.origin.region() && write.time > *since);
-    let undone =
-        writes(item).into_iter().filter(is_deposed).filter(|write| *write > ended && stripe.is_news(slot, *write));
+    let undone = writes(item)
+        .into_iter()
+        .filter(is_deposed)
+        .filter(|write| *write > ended && stripe.knowledge.is_news(slot, *write));
     let Some(latest) = undone.max() else { return Ok(false) };
-    stripe.hlc.observe(latest.time);
+    stripe.knowledge.hlc.observe(latest.time);
     let mut key = Key::new(stripe, at, key, now);
     match key.copy().map(|copied| key.unannounced(|key| key.put(&copied))) {
         None => key.delete().map(|_| true),

@@ -6,11 +6,12 @@
 
 use super::Intake;
 use crate::{
+    knowledge::Source,
     limits::SHRINKING_BYTES_MIN,
     memory::Entry,
     node::Store,
     records::{Address, Record, Sabotage, State},
-    stripe::{Source, Stripe},
+    stripe::Stripe,
 };
 
 impl Intake {
@@ -43,6 +44,6 @@ pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {
         let bytes_held = held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes());
         !held.is_collection() && held.version() >= record.version() || bytes_held >= bytes.len() + SHRINKING_BYTES_MIN
     };
-    stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
+    stripe.prefixes.rule(record.key).shares_values_with(stripe.origin().region())
         && !stripe.find(at, record.key).is_some_and(|held| is_taken(Entry::at(&stripe.heap, held)))
 }

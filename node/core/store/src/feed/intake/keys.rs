@@ -7,10 +7,11 @@ use super::{Intake, copy, deposed, full};
 use crate::{
     collection::{Content, Piece},
     feed::FeedItem,
+    knowledge::{Sender, Source},
     memory::{Entry, HeapFull},
     progress::Seen,
     records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
-    stripe::{Sender, Source, Stripe},
+    stripe::Stripe,
 };
 
 impl Intake {
@@ -23,7 +24,7 @@ impl Intake {
         now: Now,
         takes_additions: bool,
     ) -> Result<(), HeapFull> {
-        let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
+        let (is_foreign, own) = (self.source == Source::Region, stripe.origin().region());
         if is_foreign
             && !stripe.prefixes.rules.is_empty()
             && let Some((slot, key)) = item.slot().zip(item.key())
@@ -57,7 +58,7 @@ impl Intake {
                 }
                 let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
                 let deletes_again = record.state == State::Tombstone
-                    && !stripe.is_news(slot, record.stamp)
+                    && !stripe.knowledge.is_news(slot, record.stamp)
                     && stripe.find(at, record.key).is_some_and(is_value);
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
                 let outcome = match if is_foreign {
@@ -77,7 +78,10 @@ impl Intake {
                 }
                 if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
                     stripe.resend(at, now.wall);
-                } else if self.source == Source::Original && outcome == Outcome::Stale && stripe.is_welcoming() {
+                } else if self.source == Source::Original
+                    && outcome == Outcome::Stale
+                    && stripe.knowledge.is_welcoming()
+                {
                     // The original may be sending it again for a newcomer, and may fail before that has arrived.
                     stripe.resends.add(slot, now.wall);
                 }
@@ -112,7 +116,7 @@ impl Intake {
             Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
             outcome => outcome,
         };
-        if outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp) {
+        if outcome == Outcome::Applied || stripe.knowledge.is_news(at.slot, part.stamp) {
             stripe.note_lack(at, part, now);
         }
         Ok(outcome)
@@ -130,7 +134,7 @@ impl Intake {
         takes_additions: bool,
     ) -> Result<Outcome, HeapFull> {
         let (at, own, rule) =
-            (stripe.address(slot, piece.key), stripe.hlc.origin().region(), stripe.prefixes.rule(piece.key));
+            (stripe.address(slot, piece.key), stripe.origin().region(), stripe.prefixes.rule(piece.key));
         if self.source == Source::Region && !rule.shares_values_with(own) {
             let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
@@ -185,7 +189,8 @@ impl Intake {
         }
         let reveals_gap = match (self.source, outcome) {
             (Source::Replica, Outcome::Applied) => {
-                let mut news = content.head.latest.iter().filter(|write| stripe.is_news(slot, *write)).peekable();
+                let mut news =
+                    content.head.latest.iter().filter(|write| stripe.knowledge.is_news(slot, *write)).peekable();
                 !self.is_unsent && (news.peek().is_none() || news.any(|write| may_be_passed(stripe, slot, write)))
             }
             // A collection that ends a member sends itself again. If it is unchanged, the piece was only a repetition.
@@ -217,7 +222,7 @@ impl Intake {
             // The same record, returned to the giver of a slot that was copied before.
             (Source::Original, Outcome::Applied) if self.is_move() => {
                 let origin = record.stamp.origin;
-                let is_own = origin.region() == stripe.hlc.origin().region();
+                let is_own = origin.region() == stripe.origin().region();
                 is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
             }
             (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
@@ -237,9 +242,9 @@ impl Intake {
         // A copy holds what its original holds.
         self.source == Source::Original && !self.has_taken
             || self.source_seen.as_ref().is_some_and(|(of, seen)| {
-                let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                let is_news = record.stamp.origin != stripe.origin() && stripe.knowledge.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
-                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
+                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.origin().region());
                 // The incarnation was forgotten here before a replica there returned its last records.
                 let base = stripe.seen().of(slot).base();
                 let is_untold = |to| to > base || to < record.stamp.time;
@@ -252,7 +257,7 @@ impl Intake {
                     || is_listed
                     || self.is_repair
                     || stripe.lacks.contains(slot, record.key);
-                *of == slot && is_wanted && record.stamp.time > stripe.doubt_at(seen, slot, record.key)
+                *of == slot && is_wanted && record.stamp.time > stripe.knowledge.doubt_at(seen, slot, record.key)
             })
     }
 }
@@ -261,7 +266,7 @@ impl Intake {
 /// its successor here, or have forgotten its incarnation. Neither holds for a recent write of another region, which a
 /// former primary has received during its hand-over.
 fn may_be_passed(stripe: &Stripe, slot: Slot, write: Stamp) -> bool {
-    write.origin.region() == stripe.hlc.origin().region() || write.time <= stripe.arrived(slot)
+    write.origin.region() == stripe.origin().region() || write.time <= stripe.knowledge.arrived(slot)
 }
 
 /// Returns whether an entry is the string that the patches of a piece were folded into.
@@ -274,7 +279,8 @@ fn has_lost_to_forgotten(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp)
     let may_be_forgotten = |handle| {
         let winner = Entry::at(&stripe.heap, handle).stamp();
         winner > stamp
-            && (winner.time <= stripe.settings.frontier() || stripe.is_newcomer(at.slot, stamp.origin.region()))
+            && (winner.time <= stripe.settings.frontier()
+                || stripe.knowledge.is_newcomer(at.slot, stamp.origin.region()))
     };
-    stripe.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
+    stripe.knowledge.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
 }

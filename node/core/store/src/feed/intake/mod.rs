@@ -22,12 +22,13 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use super::{FeedItem, OwnedItem, stage::Stage};
 use crate::{
     collection::{Piece, Staged},
+    knowledge::Source,
     limits::KEPT_MAX,
     memory::HeapFull,
     node::Store,
     progress::{Seen, Told},
     records::{Address, Outcome, Record, State},
-    stripe::{Glance, Kept, Restamping, Source, Stripe, Whole, WholeEnd},
+    stripe::{Glance, Kept, Restamping, Stripe, Whole, WholeEnd},
 };
 
 /// The number of records by outcome.
@@ -191,7 +192,7 @@ impl Intake {
                 stripe = store.let_others_pass(store.stripe_of(first), stripe);
             }
         }
-        let is_primary = stripe.hlc.origin().incarnation() != Incarnation::UNBORN;
+        let is_primary = stripe.origin().incarnation() != Incarnation::UNBORN;
         self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
         let mut has_named_all = false;
         for item in items {
@@ -291,7 +292,7 @@ impl Intake {
                     for index in store.stripes_of(slots) {
                         let mut stripe = store.lock(index);
                         stripe.advance_seen(slots, *origin, *time);
-                        stripe.succeed(watermark, now);
+                        stripe.knowledge.succeed(watermark, now);
                     }
                 }
             }
@@ -318,7 +319,9 @@ impl Intake {
                     stripe.reset_fills(*slot);
                 }
             }
-            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, stripe.believe(seen.clone()))),
+            FeedItem::SlotSeen { slot, seen } => {
+                self.source_seen = Some((*slot, stripe.knowledge.believe(seen.clone())))
+            }
             FeedItem::SlotForgotten { slot, forgotten } => {
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
@@ -335,7 +338,7 @@ impl Intake {
                     }
                 }
                 told.inspect(|told| stripe.finish_traces(*slot, told, self.source, seen));
-                seen.iter().for_each(|(origin, time)| stripe.succeed(Stamp { time, origin }, now.wall));
+                seen.iter().for_each(|(origin, time)| stripe.knowledge.succeed(Stamp { time, origin }, now.wall));
                 let nothing = Seen::new();
                 stripe.finish_slot(*slot, if self.behind.contains(*slot) { &nothing } else { seen });
                 if self.is_move() {

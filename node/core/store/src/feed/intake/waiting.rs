@@ -6,11 +6,12 @@ use node_protocol::slot::{Slot, SlotSet};
 use super::Intake;
 use crate::{
     feed::{FeedItem, OwnedItem, stage::Stage},
+    knowledge::Source,
     memory::HeapFull,
     node::Store,
     progress::Seen,
     records::State,
-    stripe::{Source, Stripe},
+    stripe::Stripe,
 };
 
 impl Intake {

@@ -5,15 +5,13 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::Knowledge;
 use crate::{
-    collection::last_at,
-    memory::Entry,
     progress::{Told, Trace, Traces, Untraced},
     records::Sabotage,
 };
 
-/// How often a stripe checks whether its slots still [trace their deletes](Stripe::traces_deletes).
+/// How often a stripe checks whether its slots still [trace their deletes](Knowledge::traces_deletes).
 const TRACED_DELETES_RECHECK: Duration = Duration::from_secs(1);
 
 /// The traces of the slots that have any.
@@ -28,7 +26,7 @@ pub(super) struct SlotTraces {
     changes: u64,
 }
 
-impl Stripe {
+impl Knowledge {
     /// Returns the traces of a slot, if it has any.
     #[inline]
     pub(crate) fn traces(&self, slot: Slot) -> Option<&Traces> {
@@ -44,9 +42,10 @@ impl Stripe {
 
     /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all.
     #[inline]
-    pub(super) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
-        let floor = &self.table(slot).floor;
-        let all = Untraced { stamp: last_at(Time::MAX), early: Time::MAX, lost: floor.lost(), ..floor.untraced() };
+    pub(crate) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
+        let floor = self.floor_parts(slot);
+        let all =
+            Untraced { stamp: Stamp::last_at(Time::MAX), early: Time::MAX, lost: floor.lost(), ..floor.untraced() };
         match self.traces(slot) {
             None => Untraced { early: floor.untraced().early, ..all }.of_key(self.list(slot), key),
             Some(traces) if traces.has_key(Trace::of_key(key), writers) => all,
@@ -54,19 +53,10 @@ impl Stripe {
         }
     }
 
-    /// Returns the traces that an entry leaves: one for each of its latest writes.
-    pub(super) fn traces_of(&self, entry: Entry<'_>) -> Vec<Trace> {
-        let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
-        if writes.is_empty() {
-            writes.extend([entry.stamp(), entry.newest()]);
-        }
-        writes.iter().map(|write| key.by(write.origin.region())).collect()
-    }
-
     /// Notes that a slot has forgotten these keys or members, which were written up to a stamp.
-    pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
+    pub(crate) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
-            self.note_lost(slot, self.table(slot).floor.lost(), false);
+            self.note_lost(slot, self.floor_parts(slot).lost(), false);
             self.floor_mut(slot).note_untraced(stamp);
             return self.floor_mut(slot).note_untraced_early(stamp.time);
         }
@@ -88,26 +78,30 @@ impl Stripe {
         is_new
     }
 
-    /// Gives up or shrinks traces as time passes, and as other stripes add theirs.
-    pub(super) fn tend_traces(&mut self) {
-        if !self.traces.slots.is_empty() {
-            self.release_traces();
+    /// Gives up or shrinks traces as time passes, and as other stripes add theirs. They stay while fills of their time
+    /// are held. Returns whether there were any.
+    pub(crate) fn tend_traces(&mut self, is_hold_over: impl Fn(Time) -> bool) -> bool {
+        let has_any = !self.traces.slots.is_empty();
+        if has_any {
+            self.release_traces(is_hold_over);
             self.shrink_traces();
-            self.publish();
         }
+        has_any
     }
 
     /// Gives up the traces that every region has passed. Only a node that has fallen behind could still use them.
-    fn release_traces(&mut self) {
+    fn release_traces(&mut self, is_hold_over: impl Fn(Time) -> bool) {
         if self.settings.frontier() < self.traces.due {
             return;
         }
         let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
-        let is_passed = |&(slot, time): &(Slot, Time)| self.is_forgettable(slot, time) && !self.traces_deletes(slot);
+        let is_passed = |&(slot, time): &(Slot, Time)| {
+            is_hold_over(time) && self.is_behind_frontier(slot, time) && !self.traces_deletes(slot)
+        };
         let (passed, others): (Vec<_>, Vec<_>) = slots.partition(is_passed);
         for (slot, latest) in passed {
             self.drop_traces(slot);
-            for (origin, time) in self.graveyard.forgotten.of(slot).iter().filter(|(_, time)| *time > Time::ZERO) {
+            for (origin, time) in self.forgotten.of(slot).iter().filter(|(_, time)| *time > Time::ZERO) {
                 self.note_passed(slot, Stamp { time: time.min(latest), origin });
             }
             self.note_absent(slot);
@@ -120,8 +114,8 @@ impl Stripe {
     /// Gives up the traces of a slot, so that its floor counts for all keys. Returns the time of the latest.
     pub(super) fn drop_traces(&mut self, slot: Slot) -> Time {
         let Some(traces) = self.traces.slots.remove(&slot) else { return Time::ZERO };
-        self.floor_mut(slot).note_untraced(last_at(traces.latest));
-        self.note_lost(slot, self.table(slot).floor.lost(), false);
+        self.floor_mut(slot).note_untraced(Stamp::last_at(traces.latest));
+        self.note_lost(slot, self.floor_parts(slot).lost(), false);
         self.count_traces(traces.bytes(), 0);
         traces.latest
     }
@@ -129,7 +123,7 @@ impl Stripe {
     /// Lowers the times of all that was forgotten to `limit` at most.
     pub(super) fn lower_traces(&mut self, limit: Time) {
         self.traces.slots.values_mut().for_each(|traces| traces.latest = traces.latest.min(limit));
-        self.tables.iter_mut().for_each(|table| table.floor.lower_untraced(last_at(limit)));
+        self.floors.iter_mut().for_each(|floor| floor.lower_untraced(Stamp::last_at(limit)));
         self.traces.due = Time::ZERO;
     }
 

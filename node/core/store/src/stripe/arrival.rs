@@ -3,36 +3,13 @@
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Source, Stripe};
+use super::Stripe;
 use crate::{
-    collection::{Content, Head, Verdict, Witness, last_at},
+    collection::{Content, Head, Verdict, Witness},
+    knowledge::{Sender, Source},
     progress::{Seen, Told, Trace, all_of},
     records::{Address, Sabotage, bit},
 };
-
-/// Where a piece comes from.
-#[derive(Clone, Copy)]
-pub(crate) struct Sender<'a> {
-    pub(crate) source: Source,
-    /// Its region, if that is another one.
-    pub(crate) region: Option<RegionId>,
-    /// What it has seen of the slot, if it has said so.
-    pub(crate) seen: Option<&'a Seen>,
-    /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
-    pub(crate) row: &'a Seen,
-    /// Whether the piece belongs to a scan of its slot.
-    pub(crate) is_scanning: bool,
-    /// The names that it has forgotten early in the slot, if it has said so.
-    pub(crate) told: Option<&'a Told>,
-}
-
-impl<'a> Sender<'a> {
-    /// Returns the sender of a string that is merged into a counter.
-    pub(super) const fn of_string(row: &'a Seen) -> Self {
-        let source = Source::Region;
-        Self { source, region: None, seen: None, row, is_scanning: false, told: None }
-    }
-}
 
 /// A piece that has arrived.
 pub(super) struct Arrival<'a> {
@@ -51,7 +28,7 @@ impl Arrival<'_> {
 }
 
 /// What a stripe knows about a slot, and about the sender of a piece.
-pub(super) struct Knowledge<'a> {
+pub(super) struct Facts<'a> {
     stripe: &'a Stripe,
     slot: Slot,
     key: &'a [u8],
@@ -66,10 +43,10 @@ pub(super) struct Knowledge<'a> {
     now: Time,
 }
 
-impl<'a> Knowledge<'a> {
+impl<'a> Facts<'a> {
     pub(super) fn new(stripe: &'a Stripe, arrival: &Arrival<'a>, held: &Head, is_absent: bool) -> Self {
         let has_third = stripe.settings.peers() & !arrival.sender.region.map_or(0, bit) != 0;
-        let has_foreign = has_third && held.latest.iter().any(|it| it.origin.region() != stripe.hlc.origin().region());
+        let has_foreign = has_third && held.latest.iter().any(|it| it.origin.region() != stripe.origin().region());
         let &Arrival { at, key, content, sender, now } = arrival;
         Self { stripe, slot: at.slot, key, sender, content, has_foreign, gone: held.gone, is_absent, now }
     }
@@ -85,7 +62,7 @@ impl<'a> Knowledge<'a> {
         let lacks = |seen: &Seen| ends_before(seen) && Self::is_covered_by_successor(seen, stamp);
         self.sender.source == Source::Region
             && self.sender.seen.is_some_and(lacks)
-            && self.stripe.has_origin_watermark(self.slot, stamp)
+            && self.stripe.knowledge.has_origin_watermark(self.slot, stamp)
     }
 
     /// Returns whether the source's region has made a write in an incarnation that it no longer lists, and has sent a
@@ -107,7 +84,7 @@ impl<'a> Knowledge<'a> {
     fn overtaken(&self) -> Option<Time> {
         let own = self.sender.seen?.iter().filter(|(of, _)| Some(of.region()) == self.sender.region);
         let (origin, sent) = own.filter(|(of, _)| Self::is_real(*of)).max_by_key(|(_, to)| *to)?;
-        self.stripe.has_origin_watermark(self.slot, Stamp { time: sent.next(), origin }).then_some(sent)
+        self.stripe.knowledge.has_origin_watermark(self.slot, Stamp { time: sent.next(), origin }).then_some(sent)
     }
 
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
@@ -123,19 +100,19 @@ impl<'a> Knowledge<'a> {
     /// Returns the regions that the source has `seen` further than the receiver up to a time, with one bit for each id.
     /// Newcomers and removed regions count only if the question `is_early`: about what was forgotten early.
     fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
-        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        let (own, here) = (self.stripe.origin().region(), self.stripe.seen().of(self.slot));
         let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
         // A predecessor has met the others if the source has more of its writes than this node.
         let is_predecessor =
-            |origin| Self::are_siblings(origin, self.stripe.hlc.origin()) && origin != self.stripe.hlc.origin();
+            |origin| Self::are_siblings(origin, self.stripe.origin()) && origin != self.stripe.origin();
         let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > here.at(origin));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
             if is_predecessor(origin) {
                 // Finality: a primary sends a delete and fails, and the source forgets it before the successor connects.
                 return is_early && !self.is_copy() && time > seen.base() && here.at(origin) < time.min(until);
             }
-            let reached = self.stripe.known_of(self.slot, origin.region());
-            let counts = if self.stripe.members() & bit(origin.region()) == 0 {
+            let reached = self.stripe.knowledge.known_of(self.slot, origin.region());
+            let counts = if self.stripe.knowledge.members() & bit(origin.region()) == 0 {
                 // The source has passed on the last writes of a removed region before its own watermark.
                 is_early && time > seen.base()
             } else {
@@ -143,7 +120,7 @@ impl<'a> Knowledge<'a> {
                 let is_heard = reached > Time::ZERO || Some(origin.region()) == self.sender.region;
                 let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
                 let is_copied = !has_met && (self.has_foreign || self.is_absent || has_lost());
-                !self.stripe.is_newcomer(self.slot, origin.region()) || is_early || is_copied
+                !self.stripe.knowledge.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };
             counts && reached < time.min(until)
         };
@@ -164,7 +141,7 @@ impl<'a> Knowledge<'a> {
         let seen = self.sender.seen.filter(|_| !self.is_copy());
         let ahead =
             |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
-        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(last_at(told.traces.latest)), true)) {
+        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(Stamp::last_at(told.traces.latest)), true)) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
@@ -178,8 +155,8 @@ impl<'a> Knowledge<'a> {
 
     /// Returns whether this node has itself forgotten up to a stamp behind the frontier, and so has had all removals.
     fn is_level(&self, gone: Stamp) -> bool {
-        let untraced = self.stripe.table(self.slot).floor.untraced();
-        let of_key = if self.stripe.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
+        let untraced = self.stripe.knowledge.floor_parts(self.slot).untraced();
+        let of_key = if self.stripe.knowledge.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
         let of_slot =
             if untraced.early == Time::ZERO { untraced.stamp.min(self.stripe.floor(self.slot)) } else { Stamp::ZERO };
         !self.is_copy() && gone <= of_key.max(of_slot)
@@ -200,7 +177,7 @@ impl<'a> Knowledge<'a> {
     }
 }
 
-impl Witness for Knowledge<'_> {
+impl Witness for Facts<'_> {
     fn breaks(&self, rule: Sabotage) -> bool {
         self.stripe.settings.is_sabotaged(rule)
     }
@@ -211,25 +188,27 @@ impl Witness for Knowledge<'_> {
 
     fn is_settled(&self, stamp: Stamp) -> bool {
         // Finality: the frontier has not waited for a region that returns.
-        let is_newcomer = |region| self.stripe.is_newcomer(self.slot, region);
+        let is_newcomer = |region| self.stripe.knowledge.is_newcomer(self.slot, region);
         stamp.time <= self.stripe.settings.frontier() && !self.sender.region.is_some_and(is_newcomer)
     }
 
     fn has_seen(&self, stamp: Stamp) -> bool {
         // A slot that moves back here has been dropped, with the writes of this origin.
         if self.is_copy() {
-            return !self.stripe.is_news(self.slot, stamp);
+            return !self.stripe.knowledge.is_news(self.slot, stamp);
         }
-        self.stripe.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp) || self.is_repeated(stamp)
+        self.stripe.knowledge.has_seen(self.slot, stamp)
+            || self.is_of_forgotten_incarnation(stamp)
+            || self.is_repeated(stamp)
     }
 
     fn has_origin_watermark(&self, stamp: Stamp) -> bool {
-        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_origin_watermark(self.slot, stamp)
+        stamp.origin == self.stripe.origin() || self.stripe.knowledge.has_origin_watermark(self.slot, stamp)
     }
 
     fn own_region_if_only_peer(&self) -> Option<RegionId> {
         let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
-        is_only_peer.then(|| self.stripe.hlc.origin().region())
+        is_only_peer.then(|| self.stripe.origin().region())
     }
 
     fn awaited_after(&self) -> Time {
@@ -238,16 +217,16 @@ impl Witness for Knowledge<'_> {
 
     fn has_region_watermark(&self, Stamp { time, origin }: Stamp) -> bool {
         let (stripe, region) = (self.stripe, origin.region());
-        let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
-        is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
+        let is_heir = region == stripe.origin().region() && self.sender.source == Source::Region;
+        is_heir || time <= stripe.seen().least_of_regions(self.slot, bit(region))
     }
 
     fn has_all_until(&self, time: Time) -> bool {
-        time <= self.stripe.arrived(self.slot)
+        time <= self.stripe.knowledge.arrived(self.slot)
     }
 
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
-        if self.sender.source == Source::Replica && origin == self.stripe.hlc.origin() {
+        if self.sender.source == Source::Replica && origin == self.stripe.origin() {
             // A former primary's watermark says nothing about the writes of its successor.
             return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
         }
@@ -256,32 +235,33 @@ impl Witness for Knowledge<'_> {
     }
 
     fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
-        let (&Self { stripe, slot, .. }, own) = (self, self.stripe.hlc.origin());
-        if self.sender.source == Source::Replica && until > stripe.birth {
+        let (&Self { stripe, slot, .. }, own) = (self, self.stripe.origin());
+        if self.sender.source == Source::Replica && until > stripe.knowledge.birth() {
             // A former primary's watermark says nothing about the deletes of its successor.
             return false;
         }
         let reached = |origin: Origin| {
-            let is_member = stripe.members() & bit(origin.region()) != 0;
-            let is_forgotten_early = stripe.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
+            let is_member = stripe.knowledge.members() & bit(origin.region()) != 0;
+            let is_forgotten_early =
+                stripe.knowledge.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
             // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
             let forgotten = match (is_member, is_forgotten_early) {
                 (true, false) => Time::ZERO,
                 // Agreement: no watermark will cover the last writes of a region that stays away.
-                (true, true) => stripe.graveyard.forgotten.at(slot, origin),
+                (true, true) => stripe.knowledge.forgotten_of(slot, origin),
                 (false, _) => Time::MAX,
             };
-            let heard = stripe.heard.at(slot, origin).min(forgotten);
-            let of_others = stripe.seen.at(slot, origin).max(heard);
-            Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
+            let heard = stripe.knowledge.heard().at(slot, origin).min(forgotten);
+            let of_others = stripe.seen().at(slot, origin).max(heard);
+            Stamp { time: until.min(if origin == own { stripe.knowledge.hlc.last() } else { of_others }), origin }
         };
-        let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
+        let origins = stripe.seen().origins().chain(stripe.knowledge.heard().origins()).chain([own]);
         let is_known = |stamp: Stamp| {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
         };
-        let has_no_doubt = |seen: &Seen| stripe.doubt_at(seen, slot, self.key) == Time::ZERO;
+        let has_no_doubt = |seen: &Seen| stripe.knowledge.doubt_at(seen, slot, self.key) == Time::ZERO;
         until <= self.content.arrived
             || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| Self::is_real(*origin)).all(|it| is_known(reached(it)))
@@ -290,12 +270,12 @@ impl Witness for Knowledge<'_> {
     fn is_behind(&self, until: Time) -> bool {
         match self.sender.seen {
             Some(seen) => self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0,
-            None => self.is_copy() && self.stripe.arrived(self.slot) < until,
+            None => self.is_copy() && self.stripe.knowledge.arrived(self.slot) < until,
         }
     }
 
     fn doubts(&self, gone: Stamp) -> bool {
-        let own = self.stripe.hlc.origin().region();
+        let own = self.stripe.origin().region();
         let knows_region = |seen: &Seen| {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
@@ -304,13 +284,13 @@ impl Witness for Knowledge<'_> {
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
-        self.stripe.are_concurrent(self.slot, held, sent, self.sender.row)
+        self.stripe.knowledge.are_concurrent(self.slot, held, sent, self.sender.row)
     }
 
     fn floor_if_repeated(&self, sent: &Head) -> Stamp {
         let Self { stripe, slot, sender, .. } = *self;
         let is_repeated = sender.source == Source::Region
-            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_origin_watermark(slot, stamp))
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.knowledge.has_origin_watermark(slot, stamp))
             && (sender.seen.is_none() || self.overtaken().is_some());
         if is_repeated { stripe.floor(slot) } else { Stamp::ZERO }
     }
@@ -321,18 +301,21 @@ impl Witness for Knowledge<'_> {
         if is_vouched(floor) {
             return Verdict::Accepted;
         }
-        if value < stamp && stripe.is_newcomer(slot, stamp.origin.region()) && stripe.has_had(slot, value) {
+        if value < stamp
+            && stripe.knowledge.is_newcomer(slot, stamp.origin.region())
+            && stripe.knowledge.has_had(slot, value)
+        {
             // An absent region has extended a field, which may have been removed here or have lapsed.
             return Verdict::Removed;
         }
-        let (has_had, region) = (stripe.has_had(slot, stamp), bit(stamp.origin.region()));
-        if has_had && stamp.origin != stripe.hlc.origin() && stamp.time > stripe.seen.least_of_regions(slot, region) {
+        let (has_had, region) = (stripe.knowledge.has_had(slot, stamp), bit(stamp.origin.region()));
+        if has_had && stamp.origin != stripe.origin() && stamp.time > stripe.seen().least_of_regions(slot, region) {
             // It has come without a watermark, before its region was removed.
             return Verdict::Removed;
         }
-        let settled = if has_had { last_at(stripe.settings.frontier()).min(floor) } else { Stamp::ZERO };
-        let of_key = stripe.floor_of(slot, key, has_had, floor).max(settled);
-        if stripe.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+        let settled = if has_had { Stamp::last_at(stripe.settings.frontier()).min(floor) } else { Stamp::ZERO };
+        let of_key = stripe.knowledge.floor_of(slot, key, has_had, floor).max(settled);
+        if stripe.knowledge.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
             Verdict::Removed
         } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
             if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }

@@ -1,32 +1,40 @@
 //! What the slots of a stripe have forgotten: see [doubt](crate::progress::doubt).
 
-use clock::{Incarnation, Origin, Stamp, Time};
+use clock::{Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Source, Stripe, WholeEnd};
+use super::{Knowledge, Source};
 use crate::{
-    progress::{Forgotten, Matrix, Seen, all_of},
-    records::bit,
+    progress::{FloorParts, Forgotten, Matrix, Seen, all_of},
+    records::{Sabotage, bit},
 };
 
-impl Stripe {
+impl Knowledge {
+    /// Returns what the floor of a slot stands for.
+    #[inline]
+    pub(crate) fn floor_parts(&self, slot: Slot) -> &FloorParts {
+        &self.floors[self.slots.index(slot)]
+    }
+
+    pub(super) fn floor_mut(&mut self, slot: Slot) -> &mut FloorParts {
+        &mut self.floors[self.slots.index(slot)]
+    }
+
+    /// Returns the time of the latest write of an origin that a slot has forgotten.
+    pub(crate) fn forgotten_of(&self, slot: Slot, origin: Origin) -> Time {
+        self.forgotten.at(slot, origin)
+    }
+
     /// Returns what a slot has forgotten.
     pub(crate) fn forgotten(&self, slot: Slot) -> Forgotten {
-        let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
+        let latest = self.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
         let known = self.known(slot).iter().fold(0, |regions, (region, ..)| regions | bit(region));
-        self.table(slot).floor.forgotten(latest, if self.has_forgotten_early(slot) { u64::MAX } else { known })
+        self.floor_parts(slot).forgotten(latest, if self.has_forgotten_early(slot) { u64::MAX } else { known })
     }
 
     /// Returns whether what a slot has forgotten may have ended writes that it has not had.
     pub(crate) fn has_forgotten_early(&self, slot: Slot) -> bool {
-        self.traces(slot).is_some() || self.table(slot).floor.untraced().early > Time::ZERO
-    }
-
-    /// Returns the floor of a slot. If a write lies under it, returns the part that counts for this write to this key.
-    #[inline]
-    pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], write: Stamp) -> Stamp {
-        let floor = self.floor(slot);
-        if write <= floor { self.floor_of(slot, key, self.has_had(slot, write), floor) } else { floor }
+        self.traces(slot).is_some() || self.floor_parts(slot).untraced().early > Time::ZERO
     }
 
     /// Returns the time up to which a key is in doubt, if it comes from a node that has `seen` this.
@@ -35,40 +43,22 @@ impl Stripe {
         forgotten.untraced(self.untraced_for(slot, key, forgotten.unseen_regions(seen))).doubt(seen)
     }
 
-    /// Returns all that a slot is known to have seen, of each origin and of each region.
-    pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
-        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
-        let mut seen = listed.clone();
-        // This covers the last records of incarnations that were cut short, for which no watermark ever comes.
-        seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
-        // An origin sends the records of its predecessors before its own watermark.
-        listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
-        self.known(slot).absent().for_each(|(region, time)| seen.advance(all_of(region), time));
-        if own.incarnation() != Incarnation::UNBORN {
-            seen.advance(own, self.hlc.last());
-            // Another region has sent what it has of this region's earlier incarnations.
-            if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
-                seen.advance(all_of(own.region()), self.hlc.last());
-            }
-        }
-        seen
-    }
-
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
     /// concerned, and as far as those of this region are.
-    pub(super) fn seen_against(
+    pub(crate) fn seen_against(
         &self,
         slot: Slot,
         forgotten: &Forgotten,
-        end: WholeEnd<'_>,
+        (source, its_seen): (Source, &Seen),
         matrix: &Matrix,
     ) -> [Seen; 2] {
-        let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
+        let (mut seen, own) = (self.seen_in_full(slot, matrix), self.origin());
         let own_region = all_of(own.region());
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
-        } else if let Some(gap) = self.own_gap(slot, end).filter(|_| seen.at(own_region) < self.hlc.last()) {
+        } else if let Some(gap) = self.own_gap(slot, source, its_seen).filter(|_| seen.at(own_region) < self.hlc.last())
+        {
             seen = seen.with(|origin, time| Some(if origin == own_region { gap } else { time }));
         }
         for (origin, time) in
@@ -77,7 +67,7 @@ impl Stripe {
             seen.advance(origin, time);
         }
         // Another region may return what it has inherited from this one.
-        seen.advance(own_region, self.graveyard.forgotten.of(slot).listed(own_region).unwrap_or_default());
+        seen.advance(own_region, self.forgotten.of(slot).listed(own_region).unwrap_or_default());
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
         let mut for_own = seen.clone();
         for (origin, _) in forgotten.latest.iter() {
@@ -92,17 +82,17 @@ impl Stripe {
     /// Returns the time after which another region has had more of this region's writes to a slot than this node.
     ///
     /// Finality: a primary with less data hands over before it hears another region, so its watermark has a gap.
-    fn own_gap(&self, slot: Slot, WholeEnd { source, seen, .. }: WholeEnd<'_>) -> Option<Time> {
-        let (here, own) = (self.seen.of(slot), self.hlc.origin());
+    fn own_gap(&self, slot: Slot, source: Source, seen: &Seen) -> Option<Time> {
+        let (here, own) = (self.seen.of(slot), self.origin());
         let former = here.iter().filter(|&(of, time)| of.region() == own.region() && of != own && time > here.base());
         let behind = former.filter(|&(of, time)| time < seen.at(of) && seen.base() < seen.at(of));
         behind.map(|(_, time)| time).min().filter(|_| source == Source::Region && !self.is_welcoming())
     }
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
-    pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
+    pub(crate) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
         if is_early {
-            self.graveyard.forgotten.advance_slot(slot, stamp.origin, stamp.time);
+            self.forgotten.advance_slot(slot, stamp.origin, stamp.time);
         } else {
             self.note_passed(slot, stamp);
         }
@@ -114,21 +104,59 @@ impl Stripe {
     /// Notes that a slot has forgotten a record which all regions have seen.
     pub(super) fn note_passed(&mut self, slot: Slot, Stamp { time, origin }: Stamp) {
         // This node has passed on the records of a region that is no member.
-        let of = if self.members() & bit(origin.region()) == 0 { self.hlc.origin() } else { origin };
-        self.graveyard.forgotten.advance_slot(slot, all_of(of.region()), time);
+        let of = if self.members() & bit(origin.region()) == 0 { self.origin() } else { origin };
+        self.forgotten.advance_slot(slot, all_of(of.region()), time);
         self.note_absent(slot);
     }
 
     /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
-    pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
-        forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
+    pub(crate) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
+        forgotten.latest.iter().for_each(|(origin, time)| self.forgotten.advance_slot(slot, origin, time));
         self.floor_mut(slot).note_withheld([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
+    }
+
+    /// Takes over the `floor` of a node that has sent no traces. It counts for all keys.
+    pub(crate) fn inherit_untraced(&mut self, slot: Slot, forgotten: &Forgotten, floor: Stamp) {
+        self.note_untraced(slot, floor);
+        if forgotten.is_early() || forgotten.regions == u64::MAX {
+            self.floor_mut(slot).note_untraced_early(floor.time);
+        }
+    }
+
+    /// Notes that a slot may have forgotten any key up to a stamp.
+    pub(crate) fn note_untraced(&mut self, slot: Slot, stamp: Stamp) {
+        self.floor_mut(slot).note_untraced(stamp);
+    }
+
+    /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
+    pub(crate) fn note_lost(&mut self, slot: Slot, time: Time, is_traced: bool) {
+        if !self.settings.is_sabotaged(Sabotage::NoLost) {
+            self.floor_mut(slot).note_lost(time, is_traced);
+        }
+    }
+
+    /// Lets the `floors` of all slots count for keys with a limited reach, since the rules for prefixes have changed.
+    pub(crate) fn withhold_all(&mut self, floors: impl Iterator<Item = Stamp>) {
+        self.floors.iter_mut().zip(floors).for_each(|(parts, floor)| parts.withhold_all(floor.time));
+    }
+
+    /// Follows the floor of a slot, which was in the future and has been lowered.
+    pub(crate) fn lower_floor(&mut self, slot: Slot, floor: Stamp) {
+        self.floor_mut(slot).lower_to(floor);
+    }
+
+    /// The same for a new stamp. No other node has seen it, so it counts as forgotten early.
+    pub(crate) fn restamp_floor(&mut self, slot: Slot, floor: Stamp, is_withheld: bool) {
+        self.lower_floor(slot, floor);
+        self.floor_mut(slot).lower_untraced(floor);
+        self.note_untraced(slot, floor);
+        self.note_forgotten(slot, floor, is_withheld, true);
     }
 
     /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it: up
     /// to `exchanged`. So the list of origins stays short.
     pub(crate) fn fold_forgotten(&mut self, exchanged: Time) {
-        let forgotten = &mut self.graveyard.forgotten;
+        let forgotten = &mut self.forgotten;
         let is_over = |origin: &Origin| *origin != all_of(origin.region()) && forgotten.maximum(*origin) <= exchanged;
         for origin in forgotten.origins().filter(is_over).collect::<Vec<_>>() {
             if let Some(times) = forgotten.unlist(origin) {

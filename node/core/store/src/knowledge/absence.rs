@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::Knowledge;
 use crate::{
     limits::{ABSENCE_BUDGET_SHARES, ABSENCE_LISTED_MAX},
     progress::{Trace, Traces},
@@ -26,7 +26,7 @@ pub(super) struct Lists {
     pub(super) bytes: usize,
 }
 
-impl Stripe {
+impl Knowledge {
     /// Returns the list of a slot, if it has one.
     #[inline]
     pub(crate) fn list(&self, slot: Slot) -> Option<&Traces> {
@@ -35,26 +35,27 @@ impl Stripe {
 
     /// Returns what stands for a key on the list, if its slot has to list it when it forgets a write.
     #[inline]
-    pub(super) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp) -> Option<Trace> {
+    pub(crate) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp) -> Option<Trace> {
         let since = self.listed_since()?;
-        (self.table(slot).floor.untraced().unlisted.time <= since && since < write.time).then(|| Trace::of_key(key))
+        (self.floor_parts(slot).untraced().unlisted.time <= since && since < write.time).then(|| Trace::of_key(key))
     }
 
     /// Notes that a slot has forgotten a write behind the frontier, of a key that it may have [to list](Self::to_list).
     #[inline]
-    pub(super) fn note_settled(&mut self, slot: Slot, write: Stamp, listed: Option<Trace>) {
+    pub(crate) fn note_settled(&mut self, slot: Slot, write: Stamp, listed: Option<Trace>) {
         match listed {
             Some(key) => self.add_to_list(slot, write, key),
             None => self.floor_mut(slot).note_untraced(write),
         }
     }
 
-    /// Gives up all lists once no region is left that could use them.
-    pub(super) fn tend_lists(&mut self) {
-        if !self.lists.slots.is_empty() && self.listed_since().is_none() && !self.is_welcoming() {
+    /// Gives up all lists once no region is left that could use them. Returns whether it has.
+    pub(crate) fn tend_lists(&mut self) -> bool {
+        let are_over = !self.lists.slots.is_empty() && self.listed_since().is_none() && !self.is_welcoming();
+        if are_over {
             self.lists.slots.keys().copied().collect::<Vec<_>>().into_iter().for_each(|slot| self.drop_list(slot));
-            self.publish();
         }
+        are_over
     }
 
     /// Gives up the list of a slot.

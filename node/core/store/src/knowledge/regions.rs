@@ -4,22 +4,22 @@ use clock::{RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 use smallvec::SmallVec;
 
-use super::Stripe;
+use super::Knowledge;
 use crate::{
     limits::ABSENCE_LISTED_MAX,
     progress::{Known, all_of},
     records::{bit, regions_in},
 };
 
-impl Stripe {
+impl Knowledge {
     /// Returns the time up to which a slot has had the writes of a region.
     pub(crate) fn known_of(&self, slot: Slot, region: RegionId) -> Time {
-        if region == self.hlc.origin().region() {
+        if region == self.origin().region() {
             return Time::MAX;
         }
         let seen =
             if self.has_only_base(slot, region) { Time::ZERO } else { self.seen.least_of_regions(slot, bit(region)) };
-        seen.max(self.graveyard.absent.at(slot, all_of(region)))
+        seen.max(self.absent.at(slot, all_of(region)))
     }
 
     /// Returns whether a region was never a member, and only the base of `seen` covers it. Its writes are news then: a
@@ -31,8 +31,8 @@ impl Stripe {
     }
 
     /// Returns whether a slot has had a write, as far as its region is concerned.
-    pub(super) fn has_had(&self, slot: Slot, write: Stamp) -> bool {
-        let (own, origin) = (self.hlc.origin(), write.origin);
+    pub(crate) fn has_had(&self, slot: Slot, write: Stamp) -> bool {
+        let (own, origin) = (self.origin(), write.origin);
         if origin.region() == own.region() && origin != own && self.seen.at(slot, origin) == Time::ZERO {
             return !self.awaits_refill(slot);
         }
@@ -44,7 +44,7 @@ impl Stripe {
     fn awaits_refill(&self, slot: Slot) -> bool {
         let peers = self.settings.former_peers() | self.settings.peers();
         self.settings.former_peers() != 0
-            && !self.resends.has_former_base()
+            && self.former_base == Time::ZERO
             && regions_in(peers).all(|peer| self.known_of(slot, peer) == Time::ZERO)
     }
 
@@ -52,13 +52,13 @@ impl Stripe {
     ///
     /// Finality: the only peer is removed, this region starts empty and deletes a key, and the peer returns with it.
     #[inline]
-    pub(super) fn traces_deletes(&self, slot: Slot) -> bool {
+    pub(crate) fn traces_deletes(&self, slot: Slot) -> bool {
         self.awaits_refill(slot) && self.hlc.last() < self.birth.after(ABSENCE_LISTED_MAX)
     }
 
     /// Returns whether a write had arrived before the base was withdrawn. Feeds send it again all the same.
     pub(super) fn was_under_base(&self, slot: Slot, write: Stamp) -> bool {
-        self.resends.is_under_former_base(write) && self.has_had(slot, write)
+        self.is_under_former_base(write) && self.has_had(slot, write)
     }
 
     /// Returns what other nodes are told that a slot has had.
@@ -70,7 +70,7 @@ impl Stripe {
         regions_in(self.settings.former_peers()).for_each(|region| known.note(region, Time::ZERO.next(), false));
         let is_removed = |region| self.settings.former_peers() & bit(region) != 0;
         self.of_others(slot).for_each(|(region, time)| known.note(region, time, is_removed(region)));
-        for (of, time) in self.graveyard.absent.of(slot).iter() {
+        for (of, time) in self.absent.of(slot).iter() {
             let is_over = members & bit(of.region()) != 0 && time <= self.seen.least_of_regions(slot, bit(of.region()));
             known.note(of.region(), time, !is_over);
         }
@@ -82,13 +82,13 @@ impl Stripe {
     ///
     /// What a peer passes on of a region that is not added yet does not count. The peer may have evicted a part.
     #[inline]
-    pub(super) fn note_absent(&mut self, slot: Slot) {
+    pub(crate) fn note_absent(&mut self, slot: Slot) {
         if !self.settings.has_absent_peers() {
             return;
         }
         let removed = self.of_others(slot).filter(|(region, _)| self.settings.former_peers() & bit(*region) != 0);
         for (region, time) in removed.collect::<SmallVec<[_; 8]>>() {
-            self.graveyard.absent.advance_slot(slot, all_of(region), time);
+            self.absent.advance_slot(slot, all_of(region), time);
         }
     }
 
@@ -97,7 +97,7 @@ impl Stripe {
     pub(crate) fn inherit_absent(&mut self, slot: Slot, known: &Known, is_copy: bool) {
         let regions = if is_copy { u64::MAX } else { self.settings.former_peers() | !self.members() };
         for (region, time) in known.absent().filter(|(region, _)| regions & bit(*region) != 0) {
-            self.graveyard.absent.advance_slot(slot, all_of(region), time);
+            self.absent.advance_slot(slot, all_of(region), time);
         }
     }
 
@@ -106,9 +106,31 @@ impl Stripe {
         self.known_of(slot, region) == Time::ZERO || self.is_welcoming() && self.welcomed & bit(region) != 0
     }
 
+    /// Counts the `added` regions as newcomers until the frontier has passed `until`. Neither the base nor the frontier
+    /// so far says anything about them.
+    pub(crate) fn welcome(&mut self, added: u64, until: Time) {
+        self.welcomed = added | if self.is_welcoming() { self.welcomed } else { 0 };
+        self.welcomes_until = Some(until);
+        self.note_unsent(Time::ZERO);
+        if self.seen.base_maximum() > Time::ZERO {
+            self.former_base = self.former_base.max(self.seen.base_maximum());
+            self.seen.withdraw_base();
+        }
+    }
+
+    /// Returns whether a region was added so recently that the base of another node may not cover its records.
+    pub(crate) fn is_welcoming(&self) -> bool {
+        self.welcomes_until.is_some_and(|until| self.settings.frontier() <= until)
+    }
+
+    /// Returns whether no region counts as a newcomer once the frontier has reached this time.
+    pub(crate) fn has_welcomed_before(&self, time: Time) -> bool {
+        self.welcomes_until.is_none_or(|until| until < time)
+    }
+
     /// Returns this region and its peers, with one bit for each id.
-    pub(super) fn members(&self) -> u64 {
-        self.settings.peers() | bit(self.hlc.origin().region())
+    pub(crate) fn members(&self) -> u64 {
+        self.settings.peers() | bit(self.origin().region())
     }
 
     /// Returns how far a slot has had each origin of the regions that are no members. The base says nothing of them.

@@ -1,25 +1,20 @@
-//! How a stripe forgets [incarnations that are over](crate::progress::incarnations).
+//! The base of `seen`: one time that stands for all [incarnations that are over](crate::progress::incarnations).
 
 use std::collections::BTreeSet;
 
-use clock::{Incarnation, Origin, Time};
+use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::SlotRange;
 
-use super::Stripe;
+use super::Knowledge;
 use crate::{
     progress::{Seen, all_of},
     records::{bit, regions_in},
 };
 
-impl Stripe {
+impl Knowledge {
     /// Returns the origin that stands for all unlisted origins. No record uses it.
     pub(crate) const fn rest(&self) -> Origin {
-        Origin::new(self.hlc.origin().region(), Incarnation::UNBORN)
-    }
-
-    /// Returns whether a region was added so recently that the base of another node may not cover its records.
-    pub(crate) fn is_welcoming(&self) -> bool {
-        self.welcomes_until.is_some_and(|until| self.settings.frontier() <= until)
+        Origin::new(self.origin().region(), Incarnation::UNBORN)
     }
 
     /// Returns what another node has seen, without what only its base claims while this one
@@ -32,14 +27,8 @@ impl Stripe {
         }
     }
 
-    /// Records that everything up to `base` has arrived from all origins, in the slots that the frontier is about.
-    pub(crate) fn raise_base(&mut self, base: Time) {
-        self.covered_slots().ranges().iter().for_each(|slots| self.advance_base(slots, base));
-        self.drop_covered();
-    }
-
     /// Raises the base in some slots. It hides how far they have had the removed regions, so that is noted first.
-    pub(super) fn advance_base(&mut self, slots: &SlotRange, base: Time) {
+    pub(crate) fn advance_base(&mut self, slots: &SlotRange, base: Time) {
         let rest = self.rest();
         let own = SlotRange { first: slots.first.max(self.slots.first), last: slots.last.min(self.slots.last) };
         if self.settings.has_absent_peers() {
@@ -50,21 +39,26 @@ impl Stripe {
             let seen = |slot| self.seen.least_of_regions(slot, bit(peer));
             if own.iter().next().is_some_and(|first| seen(first) < base) {
                 for slot in own.iter().filter(|slot| seen(*slot) > self.seen.at(*slot, rest)) {
-                    self.graveyard.absent.advance_slot(slot, all_of(peer), seen(slot));
+                    self.absent.advance_slot(slot, all_of(peer), seen(slot));
                 }
             }
         }
         self.seen.advance_base(slots, base);
     }
 
-    /// Removes the origins from the lists that the base covers completely.
-    pub(crate) fn drop_covered(&mut self) {
-        let (own, rest) = (self.hlc.origin(), self.rest());
-        let covered = self.seen.drop_covered(|index| self.tables[index].latest() > Time::ZERO);
+    /// Removes the origins from the lists that the base covers completely. Returns the others. The functions take the
+    /// index of a slot.
+    pub(crate) fn drop_covered(
+        &mut self,
+        is_used: impl Fn(usize) -> bool,
+        newest: impl Fn(usize) -> Time,
+    ) -> BTreeSet<Origin> {
+        let (own, rest) = (self.origin(), self.rest());
+        let covered = self.seen.drop_covered(is_used);
         for (_, times) in covered.into_iter().filter(|(origin, _)| origin.region() == own.region()) {
             // `heard` has no entry for stamps that were issued here.
-            for slot in self.slots.clone().iter() {
-                let latest = times.at(self.slots.index(slot)).min(self.table(slot).newest);
+            for slot in self.slots.iter() {
+                let latest = times.at(self.slots.index(slot)).min(newest(self.slots.index(slot)));
                 if latest > Time::ZERO {
                     self.heard.advance_slot(slot, rest, latest);
                 }
@@ -75,7 +69,20 @@ impl Stripe {
         let is_over = |origin: &Origin| !listed.contains(origin) && self.heard.maximum(*origin) <= base;
         let over: Vec<_> = self.heard.origins().filter(is_over).collect();
         over.into_iter().for_each(|origin| self.fold(origin));
-        self.log.forget_lost(|origin, time| time > base || listed.contains(&origin));
+        listed
+    }
+
+    /// Lowers the base to `limit` at most.
+    pub(crate) fn lower_base(&mut self, limit: Time) {
+        if self.seen.base_maximum() > limit {
+            self.former_base = self.former_base.max(self.seen.base_maximum());
+            self.seen.lower_base(limit);
+        }
+    }
+
+    /// Returns whether replicas may count a stamp as seen because of a former base.
+    pub(crate) fn is_under_former_base(&self, stamp: Stamp) -> bool {
+        stamp.time <= self.former_base
     }
 
     /// Removes an incarnation from the lists, although other regions may lack some of its records.
@@ -88,17 +95,18 @@ impl Stripe {
         if let Some(times) = self.heard.unlist(origin) {
             self.heard.join_column(self.rest(), &times);
             if self.members() & bit(origin.region()) == 0 {
-                self.graveyard.absent.join_column(all_of(origin.region()), &times);
+                self.absent.join_column(all_of(origin.region()), &times);
             }
         }
     }
 
-    pub(crate) fn disown(&mut self) {
-        let own = self.hlc.origin();
+    /// Withdraws the claims to have seen incarnations of this region. `newest` takes the index of a slot.
+    pub(crate) fn disown(&mut self, newest: impl Fn(usize) -> Time) {
+        let own = self.origin();
         let (is_replica, is_foreign) =
             (own.incarnation() == Incarnation::UNBORN, |of: Origin| of.region() != own.region());
-        for slot in self.slots.clone().iter() {
-            let (seen, newest) = (self.seen.of(slot), self.table(slot).newest);
+        for slot in self.slots.iter() {
+            let (seen, newest) = (self.seen.of(slot), newest(self.slots.index(slot)));
             let was_sent = seen.iter().any(|(origin, time)| is_foreign(origin) && time > Time::ZERO);
             if seen.is_empty() || was_sent && !is_replica {
                 continue;

@@ -1,0 +1,126 @@
+//! How far the frontier counts for a slot.
+//!
+//! The frontier is that of the node, and says nothing about a slot that is still being copied to it, or has just been.
+//! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
+//! yet to arrive. A slot that moves here waits until it is owned, and until the frontier has passed that moment by a
+//! margin.
+//!
+//! The frontier does not cover the last records of an incarnation that was cut short either, which only this node may
+//! have. So when an incarnation ends, or a record arrives behind the frontier, forgetting waits until all regions have
+//! heard this node again.
+
+use std::sync::Arc;
+
+use clock::{Incarnation, Time};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+
+use super::Knowledge;
+use crate::records::Sabotage;
+
+/// What the frontier says nothing about.
+#[derive(Debug)]
+pub(super) struct Coverage {
+    /// The slots that the node owned when the frontier was last computed; `None` means all.
+    owned: Option<Arc<SlotSet>>,
+    /// Slots that were taken over, until the frontier has passed this time.
+    taken: (SlotSet, Time),
+    /// For each slot, the frontier of the node that has last given it to this one.
+    of_givers: Box<[Time]>,
+    /// Other regions may lack records above the first time, until the frontier has passed the second.
+    unsent: (Time, Time),
+}
+
+impl Coverage {
+    pub(super) fn new(slots: &SlotRange) -> Self {
+        let of_givers = vec![Time::MAX; slots.count()].into();
+        Self { owned: None, taken: (SlotSet::new(), Time::ZERO), of_givers, unsent: (Time::MAX, Time::ZERO) }
+    }
+
+    /// Ends all waits at `limit` at the latest.
+    pub(super) fn lower(&mut self, limit: Time) {
+        self.unsent.1 = self.unsent.1.min(limit);
+        self.taken.1 = self.taken.1.min(limit);
+    }
+
+    fn is_sent(&self, time: Time, frontier: Time) -> bool {
+        time <= self.unsent.0 || frontier > self.unsent.1
+    }
+
+    fn taken(&self, frontier: Time) -> Option<&SlotSet> {
+        (frontier <= self.taken.1).then_some(&self.taken.0)
+    }
+}
+
+impl Knowledge {
+    /// Returns whether every region, and this slot itself, has seen everything up to `time`.
+    pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
+        let frontier = self.settings.frontier();
+        let is_sent = || self.settings.peers() == 0 || self.coverage.is_sent(time, frontier) && self.is_covered(slot);
+        let has_arrived = || is_sent() && time <= self.arrived(slot);
+        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+    }
+
+    /// Returns a time up to which every region has seen a slot.
+    pub(crate) fn settled(&self, slot: Slot) -> Time {
+        if self.is_welcoming() {
+            // Agreement: a newcomer brings writes under the frontier, which a third region may not have yet.
+            return Time::ZERO;
+        }
+        let of_giver = if self.is_covered(slot) { Time::MAX } else { self.coverage.of_givers[self.slots.index(slot)] };
+        self.settings.frontier().min(of_giver).min(self.arrived(slot))
+    }
+
+    /// Returns whether the frontier is about a slot. It is not while the slot moves here, and for a while after that.
+    fn is_covered(&self, slot: Slot) -> bool {
+        self.owns(slot) && self.coverage.taken(self.settings.frontier()).is_none_or(|taken| !taken.contains(slot))
+    }
+
+    /// Returns the slots that the frontier is about.
+    pub(crate) fn covered_slots(&self) -> SlotSet {
+        let mut slots = self.coverage.owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+        if let Some(taken) = self.coverage.taken(self.settings.frontier()).filter(|_| self.settings.has_peers()) {
+            slots.subtract(taken);
+        }
+        slots
+    }
+
+    pub(crate) fn owns(&self, slot: Slot) -> bool {
+        self.coverage.owned.as_ref().is_none_or(|owned| owned.contains(slot))
+    }
+
+    /// Returns whether this node is the primary of a slot.
+    pub(crate) fn may_stamp(&self, slot: Slot) -> bool {
+        self.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
+    }
+
+    /// Returns whether this node has all slots, and no cluster map.
+    pub(crate) const fn owns_all(&self) -> bool {
+        self.coverage.owned.is_none()
+    }
+
+    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
+    pub(crate) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
+        if let Some((former, owned)) = self.coverage.owned.as_ref().zip(owned.as_ref()) {
+            let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
+            taken.subtract(former);
+            if !taken.is_empty() {
+                self.coverage.taken(self.settings.frontier()).into_iter().for_each(|before| taken.add(before));
+                self.coverage.taken = (taken, until);
+            }
+        }
+        self.coverage.owned = owned;
+    }
+
+    /// Notes the frontier of the node that is giving a slot to this one.
+    pub(crate) fn note_giver_frontier(&mut self, slot: Slot, frontier: Time) {
+        self.coverage.of_givers[self.slots.index(slot)] = frontier;
+    }
+
+    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
+    /// their next watermark.
+    pub(crate) fn note_unsent(&mut self, above: Time) {
+        let (frontier, (before, until)) = (self.settings.frontier(), self.coverage.unsent);
+        self.coverage.unsent =
+            (if frontier > until { above } else { above.min(before) }, self.hlc.last().max(frontier));
+    }
+}

@@ -1,0 +1,126 @@
+//! Which writes have arrived in a slot.
+
+use clock::{Incarnation, Origin, Stamp, Time};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+
+use super::Knowledge;
+use crate::progress::{Matrix, Seen, SeenTable, all_of};
+
+impl Knowledge {
+    /// Returns the watermarks of each slot. They leave out what is stamped here.
+    pub(crate) const fn seen(&self) -> &SeenTable {
+        &self.seen
+    }
+
+    /// Returns the latest stamp of each origin that each slot has installed, even ahead of a watermark.
+    pub(crate) const fn heard(&self) -> &SeenTable {
+        &self.heard
+    }
+
+    /// Returns the number of scans that have arrived. Each raises `seen` in one slot alone.
+    pub(crate) const fn scans_arrived(&self) -> u64 {
+        self.scans_arrived
+    }
+
+    /// Returns whether a stamp lies beyond what a slot has seen.
+    pub(crate) fn is_news(&self, slot: Slot, stamp: Stamp) -> bool {
+        stamp.time > self.seen.at(slot, stamp.origin)
+    }
+
+    /// Returns whether a write, or what has replaced it, is known to have arrived.
+    pub(crate) fn has_seen(&self, slot: Slot, stamp: Stamp) -> bool {
+        let is_covered = || !self.is_news(slot, stamp) && !self.has_only_base(slot, stamp.origin.region());
+        stamp.origin == self.origin() || is_covered() || self.was_under_base(slot, stamp)
+    }
+
+    /// Returns whether a slot has seen a stamp by the watermark of its origin. The base may also pass lost writes.
+    pub(crate) fn has_origin_watermark(&self, slot: Slot, stamp: Stamp) -> bool {
+        let seen = self.seen.at(slot, stamp.origin);
+        stamp.time <= seen && seen > self.seen.at(slot, self.rest())
+    }
+
+    /// Returns whether a write that is `held` and one that is `sent` were made in two regions without knowing of each
+    /// other. `row` is what the sender had seen.
+    #[inline]
+    pub(crate) fn are_concurrent(&self, slot: Slot, held: Stamp, sent: Stamp, row: &Seen) -> bool {
+        held.origin.region() != sent.origin.region() && held.time > row.at(held.origin) && self.is_news(slot, sent)
+    }
+
+    /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
+    pub(crate) fn arrived(&self, slot: Slot) -> Time {
+        let own = self.origin();
+        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
+        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
+    }
+
+    /// Returns a time up to which no further write to a slot will arrive.
+    pub(crate) fn drained_until(&self, slot: Slot) -> Time {
+        // A write stays: a newcomer copies a region that has evicted the older part, and drains before it hears another.
+        if self.settings.has_absent_peers() || self.settings.frontier() == Time::ZERO {
+            return Time::ZERO;
+        }
+        // A write stays: a primary fails, its successor sends a watermark, and a third region brings its last writes.
+        let watermarks = self.seen.origins().filter(|it| *it != self.origin()).map(|it| self.seen.at(slot, it));
+        watermarks.filter(|time| *time > self.settings.exchanged()).fold(self.arrived(slot), Time::min)
+    }
+
+    /// Returns whether the last watermark of a slot's former owner lies in the millisecond of a stamp.
+    #[cold]
+    pub(crate) fn has_predecessor_at(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+        let mut former = self.seen.origins().filter(|other| other.region() == origin.region() && *other != origin);
+        former.any(|other| self.seen.at(slot, other).unix_ms() == time.unix_ms())
+    }
+
+    /// Returns all that a slot is known to have seen, of each origin and of each region.
+    pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
+        let (listed, own) = (self.seen.of(slot), self.origin());
+        let mut seen = listed.clone();
+        // This covers the last records of incarnations that were cut short, for which no watermark ever comes.
+        seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
+        // An origin sends the records of its predecessors before its own watermark.
+        listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
+        self.known(slot).absent().for_each(|(region, time)| seen.advance(all_of(region), time));
+        if own.incarnation() != Incarnation::UNBORN {
+            seen.advance(own, self.hlc.last());
+            // Another region has sent what it has of this region's earlier incarnations.
+            if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
+                seen.advance(all_of(own.region()), self.hlc.last());
+            }
+        }
+        seen
+    }
+
+    /// Notes that a slot has installed a stamp of another origin.
+    #[inline(always)]
+    pub(crate) fn note_heard(&mut self, slot: Slot, Stamp { time, origin }: Stamp) {
+        self.heard.advance_slot(slot, origin, time);
+        if time <= self.settings.frontier() {
+            self.note_unsent(Time::from_ntp64(time.ntp64().saturating_sub(1)));
+        }
+    }
+
+    /// Notes that some slots have got a flush of another origin.
+    pub(crate) fn note_heard_in(&mut self, slots: &SlotSet, flush: Stamp) {
+        self.heard.advance_all(slots.ranges(), flush.origin, flush.time);
+    }
+
+    /// Notes the watermark of an origin that stamps elsewhere, in the part of `slots` that is here.
+    pub(crate) fn advance(&mut self, slots: &SlotRange, origin: Origin, time: Time) {
+        if self.is_other(origin) {
+            self.seen.advance(slots, origin, time);
+        }
+    }
+
+    /// Notes the end of a scan. From here on the slot has seen what the source had `seen`.
+    pub(crate) fn end_scan(&mut self, slot: Slot, seen: &Seen) {
+        let seen = self.believe(seen.with(|origin, time| self.is_other(origin).then_some(time)));
+        self.seen.join(slot, &seen);
+        self.scans_arrived += 1;
+    }
+
+    /// Returns whether `origin` stamps on another node. A replica has no origin of its own, so nothing can be seen of
+    /// it.
+    fn is_other(&self, origin: Origin) -> bool {
+        origin != self.origin() && origin.incarnation() != Incarnation::UNBORN
+    }
+}
