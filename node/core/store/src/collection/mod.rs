@@ -80,7 +80,7 @@ pub(crate) use self::{
     ending::Expiries,
     head::Head,
     members::{Garbage, Members},
-    merge::{Merged, Verdict, Witness},
+    merge::{Facts, Merged},
     order::Place,
     piece::{Content, Cut, Wanted},
     remainder::{Room, Unsent},

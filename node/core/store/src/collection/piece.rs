@@ -18,7 +18,7 @@ use super::{
     coding::{Reader, put_number},
     head::{Head, just_under, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
-    merge::Witness,
+    merge::Facts,
     order::{Place, Shape},
     tally::Tally,
 };
@@ -218,8 +218,8 @@ impl<'a> Content<'a> {
     }
 
     /// Returns whether the piece belongs to a copy that its source [sends](super::Collection::resend) to all nodes.
-    pub(super) fn is_resent(&self, witness: &impl Witness) -> bool {
-        self.head.resent > Stamp::ZERO && !witness.has_seen(self.head.resent)
+    pub(super) fn is_resent(&self, facts: &Facts<'_>) -> bool {
+        self.head.resent > Stamp::ZERO && !facts.has_seen(self.head.resent)
     }
 
     /// Returns whether the piece belongs to the copy that a large [drain](super::drain) sends.

@@ -22,7 +22,7 @@ use super::{
     Collection,
     head::{Head, just_before},
     leaf::Member,
-    merge::{Merged, Witness},
+    merge::{Facts, Merged},
     order::Place,
     piece::{Content, Extent},
     tally::Tally,
@@ -130,17 +130,17 @@ impl Collection {
 
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
     /// Returns whether it may take the remainder over.
-    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
+    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> bool {
         let dropped = self.head.dropped_by(&piece.head);
         let is_known = piece.extent == Extent::Changes
             && piece.head.named <= before.named
             && !before.is_partial()
             && !before.awaits_creation();
-        let is_tail = !before.has_begun(|named| witness.has_seen(named)) && self.members.has_any_until(dropped);
-        if witness.is_copy() && dropped > self.head.dropped {
+        let is_tail = !before.has_begun(|named| facts.has_seen(named)) && self.members.has_any_until(dropped);
+        if facts.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
-        } else if !is_known && (is_tail || !self.members.has_any_until(dropped)) && !witness.has_all_until(dropped) {
+        } else if !is_known && (is_tail || !self.members.has_any_until(dropped)) && !facts.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
             if self.head.is_partial() || is_tail || !piece.begins_copy() {
                 self.head.lost = self.head.lost.max(dropped);
@@ -150,7 +150,7 @@ impl Collection {
             }
         }
         if self.head.is_lacking() && piece.begins_copy() {
-            if self.awaits_more(piece, witness.awaited_after()) {
+            if self.awaits_more(piece, facts.awaited_after()) {
                 return false;
             }
             self.drop_until(dropped);
@@ -194,7 +194,7 @@ impl Collection {
         &self,
         piece: &Content<'_>,
         before: &Head,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
         let (head, sent) = (&self.head, &piece.head);
@@ -203,7 +203,7 @@ impl Collection {
         }
         let is_remainder = head.dropped > Time::ZERO;
         merged.wants_copy |= is_remainder && merged.has_new_lack && !merged.has_adopted;
-        if witness.is_copy() {
+        if facts.is_copy() {
             // Agreement: a region sends the older part, the primary cannot take it yet, and fails before it asks again.
             return merged.wants_copy |= is_remainder && head.resent > before.resent;
         }
@@ -226,7 +226,7 @@ impl Collection {
             && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more() || has_folded());
         // Other regions may have taken over this remainder. They get the same copy only if it answers the creation.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
-        merged.is_missed |= was_completed && !(piece.is_resent(witness) && sent.named >= before.named);
+        merged.is_missed |= was_completed && !(piece.is_resent(facts) && sent.named >= before.named);
         // Agreement: a region answers, evicts before its copy is sent, and this node hands over before it has asked.
         merged.is_missed |= is_remainder && piece.extent == Extent::Unsure && head.resent < head.named;
         merged.wants_copy |= is_remainder
@@ -253,12 +253,12 @@ impl Collection {
         &self,
         piece: &Content<'_>,
         before: &Head,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &Merged,
     ) -> bool {
         (!piece.can_vouch() && piece.head.named > before.named || before.is_lacking() && !merged.has_adopted)
             && !self.head.is_lacking()
-            && !witness.is_copy()
+            && !facts.is_copy()
             && self.members.has_any_until(just_before(self.head.named.time))
     }
 

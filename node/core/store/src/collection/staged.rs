@@ -6,7 +6,7 @@ use super::{
     Collection,
     leaf::{self, Leaf, Member, Unpacking},
     members::Members,
-    merge::{Merged, Witness},
+    merge::{Facts, Merged},
     order::Place,
     piece::{Content, Extent, Piece},
 };
@@ -120,7 +120,7 @@ impl Staged {
 impl Collection {
     /// As [`merge`](Self::merge), for the `first` piece of a staged copy. It takes time for the members that outlast the
     /// copy here, and none for the others.
-    pub(crate) fn merge_staged(&mut self, first: &Content<'_>, staged: Staged, witness: &impl Witness) -> Merged {
+    pub(crate) fn merge_staged(&mut self, first: &Content<'_>, staged: Staged, facts: &Facts<'_>) -> Merged {
         let (cleared, mut shared) = (first.head.cleared, Vec::new());
         let find_shared = |members: Unpacking<'_>| {
             let sent = members.filter_map(|held| staged.members.view().member(&held.name));
@@ -132,7 +132,7 @@ impl Collection {
         }
         let extent = Extent::Whole { from: Place::default(), to: Some(staged.next.clone()) };
         let piece = Content { extent, head: first.head.clone(), leaf: Leaf(&shared), ..*first };
-        self.merge_with(&piece, Some(staged), witness)
+        self.merge_with(&piece, Some(staged), facts)
     }
 
     /// Adds the staged members, except the `shared` ones. Those were merged one by one.

@@ -70,6 +70,13 @@ impl Knowledge {
         self.settings.frontier().min(of_giver).min(self.arrived(slot))
     }
 
+    /// Returns the time after which a third region may still bring what a collection lacks; the greatest if there is no
+    /// such region, or its answer `is_overdue`.
+    pub(crate) fn awaited_after(&self, slot: Slot, is_overdue: bool) -> Time {
+        let has_third = self.settings.peers().count_ones() > 1 && self.may_stamp(slot);
+        if has_third && !is_overdue { self.settled(slot) } else { Time::MAX }
+    }
+
     /// Returns whether the frontier is about a slot. It is not while the slot moves here, and for a while after that.
     fn is_covered(&self, slot: Slot) -> bool {
         self.owns(slot) && self.coverage.taken(self.settings.frontier()).is_none_or(|taken| !taken.contains(slot))

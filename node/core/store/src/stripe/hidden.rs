@@ -17,12 +17,6 @@ impl Stripe {
         (!self.is_overdue(slot, key, now)).then(|| self.unsent_in(slot))
     }
 
-    /// Returns the time after which a third region may still bring what a collection lacks.
-    pub(super) fn awaited_after(&self, slot: Slot, key: &[u8], now: Time) -> Time {
-        let has_third = self.settings.peers().count_ones() > 1 && self.knowledge.may_stamp(slot);
-        self.unsent(slot, key, now).filter(|_| has_third).map_or(Time::MAX, |unsent| unsent.after)
-    }
-
     /// Returns whether an entry hides members that this region has written after all that is missing.
     pub(super) fn hides_own_writes(&self, slot: Slot, held: Entry<'_>) -> bool {
         let (own, key) = (self.origin().region(), held.key());

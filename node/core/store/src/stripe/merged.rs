@@ -57,7 +57,8 @@ impl Stripe {
         }
         if collection.head.is_lacking()
             && self.fetches(key, now)
-            && !collection.awaits_more(content, self.awaited_after(at.slot, key, now))
+            && !collection
+                .awaits_more(content, self.knowledge.awaited_after(at.slot, self.is_overdue(at.slot, key, now)))
             && collection.join_remainder(content, self.settings.frontier())
         {
             (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);

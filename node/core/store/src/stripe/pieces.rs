@@ -5,12 +5,12 @@ use node_protocol::slot::Slot;
 
 use super::{
     Stripe, WholeEnd,
-    arrival::{Arrival, Facts},
+    arrival::Arrival,
     collections::{Open, shape_of},
     merged::Before,
 };
 use crate::{
-    collection::{Collection, Content, Head, Shape, Staged, Stored, Witness},
+    collection::{Collection, Content, Head, Shape, Staged, Stored},
     knowledge::{Sender, Source},
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
@@ -97,13 +97,13 @@ impl Stripe {
         let mut open = self.open_for_piece(&arrival, found);
         let collection = &mut *open.collection;
         let before = Before::of(&collection.head, found.is_some(), was_value);
-        let knowledge = Facts::new(self, &arrival, &collection.head, found.is_none());
+        let facts = arrival.facts(self, &collection.head, found.is_none());
         let mut merged = match staged {
-            Some(staged) => collection.merge_staged(content, staged, &knowledge),
-            None => collection.merge(content, &knowledge),
+            Some(staged) => collection.merge_staged(content, staged, &facts),
+            None => collection.merge(content, &facts),
         };
         if collection.head.gone > before.gone {
-            let is_behind = sender.told.is_none() && knowledge.is_behind(collection.head.gone.time);
+            let is_behind = sender.told.is_none() && facts.is_behind(collection.head.gone.time);
             self.note_raised_floor(&arrival, collection.head.gone, is_behind);
         }
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));

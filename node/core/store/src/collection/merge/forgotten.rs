@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Merged, Verdict, Witness};
+use super::{Facts, Merged, Verdict};
 use crate::{
     collection::{
         Collection, ending,
@@ -17,20 +17,14 @@ use crate::{
 
 impl Collection {
     /// Drops the members that a whole copy shows to be removed. If the source cannot send one, notes which are in doubt.
-    pub(super) fn judge_held(
-        &mut self,
-        piece: &Content<'_>,
-        before: &Head,
-        witness: &impl Witness,
-        merged: &mut Merged,
-    ) {
+    pub(super) fn judge_held(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         match &piece.extent {
             Extent::Whole { from, to } if piece.shape == self.members.shape => {
-                self.drop_missing(piece, from, to.as_ref(), witness, merged);
+                self.drop_missing(piece, from, to.as_ref(), facts, merged);
             }
             // The source has an older shape, and so none of the members here.
-            Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, merged),
-            Extent::Unsure => merged.doubted = self.doubted_until(piece, before, witness),
+            Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, facts, merged),
+            Extent::Unsure => merged.doubted = self.doubted_until(piece, before, facts),
             _ => {}
         }
     }
@@ -39,19 +33,13 @@ impl Collection {
     ///
     /// A write stays: a collection that was dropped has the floor of its slot, which stays out of whole ones. Otherwise
     /// a node that lacks a member without knowing it would remove that member everywhere.
-    pub(super) fn take_floor(
-        &mut self,
-        piece: &Content<'_>,
-        adopts: bool,
-        witness: &impl Witness,
-        merged: &mut Merged,
-    ) {
+    pub(super) fn take_floor(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
         let (head, sent) = (&mut self.head, &piece.head);
-        let is_known = || head.gone.time <= head.lost || witness.source_is_as_current(Time::ZERO, head.gone);
+        let is_known = || head.gone.time <= head.lost || facts.source_is_as_current(Time::ZERO, head.gone);
         if adopts && sent.dropped == Time::ZERO && sent.gone < head.gone && is_known() {
             head.gone = sent.gone;
         }
-        let has_all_removals = || piece.ends_only_seen && !witness.is_copy() && !witness.is_behind(sent.gone.time);
+        let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(sent.gone.time);
         if sent.gone > head.gone && !(sent.dropped > Time::ZERO && !head.is_partial() && has_all_removals()) {
             // Earlier pieces may have dropped members, which the copies of this node still hold.
             merged.is_regained |= !piece.begins_copy();
@@ -66,23 +54,22 @@ impl Collection {
 
     /// Returns up to which time the members that were here `before` a piece are in doubt, if its source cannot send a
     /// whole copy.
-    fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
+    fn doubted_until(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> Time {
         let gone = piece.head.gone;
         // An earlier piece may have brought this floor. It may also be this node's own, so traces of members still count.
-        let has_floor = before.gone == gone && before.is_partial() && !witness.is_copy();
+        let has_floor = before.gone == gone && before.is_partial() && !facts.is_copy();
         // The list of the latest writes may have been cut at the key's own floor.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
-        let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
+        let until = writes.map(|write| facts.doubted_until(write, gone)).max().unwrap_or_default();
         let (floor, mut latest) = (gone.min(Stamp::last_at(until)), Time::ZERO);
         if self.may_have_removed(floor) {
             let sent = by_name(piece, self.members.shape);
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
-                    let counts = |term: &Stamp| {
-                        !has_floor || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
-                    };
+                    let counts =
+                        |term: &Stamp| !has_floor || facts.judge_unsent(&member.name, *term, gone) == Verdict::Removed;
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
                 true
@@ -92,7 +79,7 @@ impl Collection {
     }
 
     /// Returns whether all members go that a whole copy lacks, whatever its floor is. A replica does not ask why.
-    fn mirrors(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+    fn mirrors(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let (head, sent) = (&self.head, &piece.head);
         let has_folded_first = head.base > sent.base && head.born >= sent.named;
         // Each increment of a counter comes as a whole copy.
@@ -102,7 +89,7 @@ impl Collection {
                 && !head.is_lacking()
                 && head.latest.iter().all(|write| sent.latest.covers(write))
         };
-        witness.is_copy() && !is_increment() && !has_folded_first
+        facts.is_copy() && !is_increment() && !has_folded_first
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
@@ -111,10 +98,10 @@ impl Collection {
         piece: &Content<'_>,
         from: &Place,
         to: Option<&Place>,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
-        let mirrors = self.mirrors(piece, witness);
+        let mirrors = self.mirrors(piece, facts);
         let gone = piece.head.gone.max(if mirrors { self.head.written() } else { Stamp::ZERO });
         if !self.may_have_removed(gone) {
             return;
@@ -122,7 +109,7 @@ impl Collection {
         let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
         // Agreement: a primary forgets a removal, and a newcomer brings the older member. A replica that has kept the
         // removal would decide otherwise.
-        let (forgets_too, mut floor) = (witness.is_copy() && piece.ends_only_seen, self.head.gone);
+        let (forgets_too, mut floor) = (facts.is_copy() && piece.ends_only_seen, self.head.gone);
         self.members.view().visit_range(from, to, |member| {
             if member.oldest() > gone {
                 return;
@@ -145,12 +132,12 @@ impl Collection {
             }
             let terms = tally.terms_in_doubt(&theirs, gone);
             // The field may have lapsed at a source that has not seen its extension.
-            let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
-            let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
-            let known = terms.iter().copied().filter(|it| witness.is_copy() || knows_expiry && was_held(it)).max();
+            let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
+            let was_held = |term: &Stamp| term.time > piece.head.dropped && facts.source_has_seen(*term);
+            let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
-                match witness.judge_unsent(&member.name, term, gone) {
+                match facts.judge_unsent(&member.name, term, gone) {
                     Verdict::Accepted => {}
                     Verdict::Removed => removed = removed.max(Some(term)),
                     // Only the extension of this field is unknown there, which says nothing about other members.
@@ -160,7 +147,7 @@ impl Collection {
             }
             if let Some(removed) = removed {
                 // A write stays: what the original has only dropped must be able to come back.
-                let is_dropped = witness.is_copy() && removed.time <= piece.head.dropped;
+                let is_dropped = facts.is_copy() && removed.time <= piece.head.dropped;
                 if is_dropped {
                     tally.clear(removed)
                 } else {
@@ -173,7 +160,7 @@ impl Collection {
                     merged.note_removed(&member.name, goes_on);
                 }
                 let is_left = member.stamp > gone || goes_on;
-                if !is_left && to.is_some() && !witness.is_copy() {
+                if !is_left && to.is_some() && !facts.is_copy() {
                     // Finality: a third region may send the member again before the last piece brings the floor.
                     floor = floor.max(removed);
                 }

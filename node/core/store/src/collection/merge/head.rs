@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Merged, Witness};
+use super::{Facts, Merged};
 use crate::{
     collection::{
         Collection,
@@ -16,15 +16,15 @@ use crate::{
 
 impl Collection {
     /// Merges what has ended, the shape and the expiry.
-    pub(super) fn merge_head(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
-        self.note_clearing(piece, witness, merged);
-        self.break_rules(piece, witness);
-        self.end_if_expired(piece, witness, merged);
+    pub(super) fn merge_head(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
+        self.note_clearing(piece, facts, merged);
+        self.break_rules(piece, facts);
+        self.end_if_expired(piece, facts, merged);
         self.merge_shape(piece);
         if piece.shape == self.members.shape {
-            self.undo_forgotten_delete(piece, witness);
+            self.undo_forgotten_delete(piece, facts);
         }
-        self.merge_expiry(piece, witness, merged);
+        self.merge_expiry(piece, facts, merged);
     }
 
     /// Takes over the latest write of each origin, and the stamp of a copy that is sent to all.
@@ -40,14 +40,14 @@ impl Collection {
         &mut self,
         piece: &Content<'_>,
         dropped: Time,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
         let (head, born) = (&mut self.head, piece.head.born);
         // A creation vouches for the earlier writes of its origin. That of a remainder has come without some.
         let has_more = dropped > head.dropped && head.born > head.cleared && !head.is_lacking();
         if born > head.born && !has_more {
-            if witness.is_copy() && piece.extent == Extent::Changes {
+            if facts.is_copy() && piece.extent == Extent::Changes {
                 // A creation has all members of the original, whatever was lost here.
                 head.serve_after(Time::ZERO);
             }
@@ -57,54 +57,47 @@ impl Collection {
     }
 
     /// Notes the conflict if a source before 0.4.0 has removed the expiry together with its last member.
-    pub(super) fn note_lost_expiry(
-        &self,
-        piece: &Content<'_>,
-        before: &Head,
-        witness: &impl Witness,
-        merged: &mut Merged,
-    ) {
+    pub(super) fn note_lost_expiry(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         let stamp = piece.head.expiry_stamp;
         let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == stamp);
         if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
-            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, witness);
+            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, facts);
         }
     }
 
     /// Notes what a delete or a replacement is about to end: concurrent increments, or a newcomer's members.
-    fn note_clearing(&self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+    fn note_clearing(&self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let (sent, head) = (&piece.head, &self.head);
         if sent.cleared < head.cleared && piece.shape == Shape::Counter {
             let last = Tally::of(piece.leaf.members().next()).straddling(head.cleared);
-            last.into_iter()
-                .for_each(|last| merged.note_if_concurrent(Clash::Increment, head.written(), last, witness));
+            last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, head.written(), last, facts));
         }
         if sent.cleared <= head.cleared {
             return;
         }
         if self.members.shape == Shape::Counter {
             let last = Tally::of(self.members.view().member(b"")).straddling(sent.cleared);
-            last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, witness));
+            last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, facts));
         }
         merged.has_ended_again = self.members.has_any_until(sent.cleared.time)
-            && sent.latest.iter().chain([sent.top]).all(|write| witness.has_seen(write));
+            && sent.latest.iter().chain([sent.top]).all(|write| facts.has_seen(write));
     }
 
-    fn break_rules(&mut self, piece: &Content<'_>, witness: &impl Witness) {
-        if witness.breaks(Sabotage::OneCreationWins) && piece.head.born > Stamp::ZERO {
+    fn break_rules(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
+        if facts.breaks(Sabotage::OneCreationWins) && piece.head.born > Stamp::ZERO {
             self.clear(just_under(piece.head.born.max(self.head.born)));
         }
-        if witness.breaks(Sabotage::TwoTypes) && piece.shape != self.members.shape {
+        if facts.breaks(Sabotage::TwoTypes) && piece.shape != self.members.shape {
             self.head.top = self.head.cleared;
         }
     }
 
     /// Lets an expiry take effect that has passed before the creation that a piece names, if nothing can have extended
     /// it. Otherwise the expiry of the new collection would bring back the members of the old one.
-    fn end_if_expired(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+    fn end_if_expired(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let sent = &piece.head;
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
-        if piece.is_small_creation() && end <= sent.gone || !witness.is_copy() && witness.has_all_until(end.time) {
+        if piece.is_small_creation() && end <= sent.gone || !facts.is_copy() && facts.has_all_until(end.time) {
             self.clear(end);
             // The source has never had the old collection. Other regions may take its expiry before they end that.
             merged.is_missed = sent.gone < end;
@@ -135,8 +128,8 @@ impl Collection {
     }
 
     /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
-    fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
-        self.merge_kept_expiry(piece, witness, merged);
+    fn merge_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
+        self.merge_kept_expiry(piece, facts, merged);
         let sent = &piece.head;
         let [ours, theirs] = [&self.head, sent].map(|it| it.expiry_stamp.max(it.extended));
         let order = (sent.expiry_stamp, sent.extended).cmp(&(self.head.expiry_stamp, self.head.extended));
@@ -145,14 +138,14 @@ impl Collection {
             (self.head.expiry, merged.is_regained) = (sent.expiry, true);
         }
         if order.is_le() {
-            if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, witness) {
+            if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
                 self.head.end_expiry();
                 merged.is_regained = true;
             }
             return;
         }
-        let is_old = self.may_have_ended_here(theirs, witness);
-        if sent.expiry_stamp <= self.head.cleared || is_old && !self.is_floor_known(piece, witness) {
+        let is_old = self.may_have_ended_here(theirs, facts);
+        if sent.expiry_stamp <= self.head.cleared || is_old && !self.is_floor_known(piece, facts) {
             return;
         }
         // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
@@ -171,15 +164,14 @@ impl Collection {
     }
 
     /// Merges the [kept](Head::kept) expiry by the same rules.
-    fn merge_kept_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+    fn merge_kept_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let [ours, theirs] = [&self.head, &piece.head].map(|it| it.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp));
         let has_ended = || {
-            self.may_have_ended_here(theirs, witness)
-                && (self.head.born > theirs || !self.is_floor_known(piece, witness))
+            self.may_have_ended_here(theirs, facts) && (self.head.born > theirs || !self.is_floor_known(piece, facts))
         };
         if theirs > ours && !has_ended() {
             self.head.kept = piece.head.kept;
-        } else if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, witness) {
+        } else if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
             merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO;
             self.head.kept = None;
         }
@@ -188,32 +180,32 @@ impl Collection {
 
     /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp. The
     /// original of a copy may also have learned that from another region.
-    fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, witness: &impl Witness) -> bool {
+    fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
         let is_creation = piece.is_small_creation() && piece.head.born > self.head.born;
-        let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(stamp));
-        let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty() && !witness.is_copy();
-        let is_copied = witness.is_copy() && is_last && piece.head.latest.covers(stamp);
+        let is_known = || is_creation || is_last && (facts.is_copy() || facts.source_has_seen(stamp));
+        let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty() && !facts.is_copy();
+        let is_copied = facts.is_copy() && is_last && piece.head.latest.covers(stamp);
         is_copied || stamp <= piece.head.gone && !is_dropped && is_known()
     }
 
     /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
-    fn may_have_ended_here(&self, stamp: Stamp, witness: &impl Witness) -> bool {
+    fn may_have_ended_here(&self, stamp: Stamp, facts: &Facts<'_>) -> bool {
         let is_dropped = self.head.is_lacking() || stamp.time <= self.head.dropped;
-        stamp <= self.head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(stamp)
+        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp)
     }
 
     /// Returns whether the source has applied all that was forgotten here.
-    fn is_floor_known(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
-        piece.can_vouch() && witness.source_is_as_current(Time::ZERO, self.head.gone)
+    fn is_floor_known(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
+        piece.can_vouch() && facts.source_is_as_current(Time::ZERO, self.head.gone)
     }
 
     /// Takes back a delete in a copy, if the original has forgotten it and then accepted a newcomer's older members.
     /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
-    fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn undo_forgotten_delete(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
-        let is_old = cleared <= sent.gone || witness.is_settled(cleared);
-        let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
+        let is_old = cleared <= sent.gone || facts.is_settled(cleared);
+        let is_forgotten = facts.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
         if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.stamp <= cleared) {
             self.head.cleared = sent.cleared;
         }

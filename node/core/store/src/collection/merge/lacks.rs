@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Merged, Witness};
+use super::{Facts, Merged};
 use crate::{
     collection::{
         Collection,
@@ -17,14 +17,14 @@ use crate::{
 
 impl Collection {
     /// Notes the writes that a piece shows to be missing here.
-    pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
-        self.find_gap(piece, witness);
+    pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) {
+        self.find_gap(piece, facts);
         if before.is_partial() && before.base < self.head.base && self.head.base <= self.head.gone {
             // Agreement: a fold ends the lack of its patches, and the floor would take its base for a removed one.
             self.head.lack(self.head.base);
         }
-        self.await_creation(piece, witness);
-        if witness.is_copy() && !piece.can_vouch() {
+        self.await_creation(piece, facts);
+        if facts.is_copy() && !piece.can_vouch() {
             self.head.hide_remainder();
         }
     }
@@ -38,18 +38,17 @@ impl Collection {
 
     /// Notes a lack if the collection has ended here, but lives at a source that knows all that was forgotten here. Its
     /// members have only counted as seen, like the last writes of an incarnation that was forgotten.
-    fn find_gap(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn find_gap(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (head, view) = (&mut self.head, self.members.view());
-        if !view.is_empty() || !piece.is_whole() || witness.is_copy() || head.is_lacking() || head.gone <= head.cleared
-        {
+        if !view.is_empty() || !piece.is_whole() || facts.is_copy() || head.is_lacking() || head.gone <= head.cleared {
             return;
         }
         let is_missing = |member: &Member<'_>| {
-            let is_old = head.cleared < member.stamp && member.stamp <= head.gone && witness.has_seen(member.stamp);
+            let is_old = head.cleared < member.stamp && member.stamp <= head.gone && facts.has_seen(member.stamp);
             is_old && member.value.is_some() && view.member(&member.name).is_none()
         };
         if let Some(missing) =
-            piece.leaf.members().find(is_missing).filter(|_| witness.source_is_as_current(Time::ZERO, head.gone))
+            piece.leaf.members().find(is_missing).filter(|_| facts.source_is_as_current(Time::ZERO, head.gone))
         {
             head.lost = head.lost.max(missing.stamp.time);
         }
@@ -57,77 +56,71 @@ impl Collection {
 
     /// Hides the members while a creation arrives in pieces, if a forgotten delete may lie before it. Readers would see
     /// a mixture of both collections.
-    fn await_creation(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn await_creation(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, born) = (&piece.head, self.head.born);
         let is_awaited = match piece.extent {
             Extent::Whole { to: Some(_), .. } => {
                 let may_be_deleted = born <= sent.gone && self.may_have_removed(sent.gone);
                 let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
-                may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone)
+                may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
             }
             // The original does not serve the collection either.
-            Extent::Partial | Extent::Unsure => witness.is_copy(),
+            Extent::Partial | Extent::Unsure => facts.is_copy(),
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
-        let is_first = !witness.is_copy() && born == Stamp::ZERO && !witness.has_all_until(Time::ZERO.next());
-        if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !witness.has_seen(sent.named) {
+        let is_first = !facts.is_copy() && born == Stamp::ZERO && !facts.has_all_until(Time::ZERO.next());
+        if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !facts.has_seen(sent.named) {
             // This node copies one that has dropped the creation, and that will claim to have seen it.
             self.head.lack(sent.named);
         }
-        if is_awaited && born < sent.named && !witness.has_seen(sent.named) {
+        if is_awaited && born < sent.named && !facts.has_seen(sent.named) {
             self.head.born = Stamp::ZERO;
         }
     }
 
     /// Notes the writes that the source has dropped, unless they were here `before` its piece.
-    pub(super) fn take_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
+    pub(super) fn take_lacks(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) {
         let (sent, ended) = (&piece.head, if piece.shape == self.members.shape { Stamp::ZERO } else { piece.head.top });
         let is_here = |stamp: Stamp| {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;
             // A write that has arrived has left a trace, or else a floor.
-            let may_have_come = !before.is_hollow() || stamp <= before.gone || witness.has_origin_watermark(stamp);
-            witness.has_seen(stamp) && may_have_come
+            let may_have_come = !before.is_hollow() || stamp <= before.gone || facts.has_origin_watermark(stamp);
+            facts.has_seen(stamp) && may_have_come
                 || is_born
-                || before.latest.covers(stamp) && witness.has_region_watermark(stamp)
+                || before.latest.covers(stamp) && facts.has_region_watermark(stamp)
         };
         // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
         let is_given_up = |stamp: Stamp| {
-            is_whole && before.born < stamp && witness.own_region_if_only_peer() == Some(stamp.origin.region())
+            is_whole && before.born < stamp && facts.own_region_if_only_peer() == Some(stamp.origin.region())
         };
         let lacked = sent.lacks.iter().filter(|stamp| *stamp > ended && !is_here(*stamp) && !is_given_up(*stamp));
         lacked.for_each(|stamp| self.head.lack(stamp));
     }
 
     /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
-    pub(super) fn take_lost(
-        &mut self,
-        piece: &Content<'_>,
-        before: &Head,
-        witness: &impl Witness,
-        merged: &mut Merged,
-    ) {
+    pub(super) fn take_lost(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         let (head, sent @ &Head { lost, .. }) = (&mut self.head, &piece.head);
-        if lost <= head.lost || !(witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
+        if lost <= head.lost || !(facts.is_copy() && head.born <= head.cleared || facts.is_behind(lost)) {
             return;
         }
         let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
         let is_echo =
             sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
         // Such writes have ended only members that are in doubt anyway.
-        let is_for_good = piece.ends_only_seen && witness.own_region_if_only_peer().is_some();
-        if is_served && (is_echo || is_for_good) && !witness.is_copy() {
+        let is_for_good = piece.ends_only_seen && facts.own_region_if_only_peer().is_some();
+        if is_served && (is_echo || is_for_good) && !facts.is_copy() {
             // Nothing is waited for. A region that has more answers a copy with its own.
             merged.is_missed |= head.resent.time <= lost;
         } else {
             (head.lost, head.copied) = (lost, None);
-            merged.has_lost = !witness.is_copy();
+            merged.has_lost = !facts.is_copy();
         }
     }
 
     /// Returns whether a piece belongs to a whole copy that brings back what was dropped here.
-    pub(super) fn adopts(&self, piece: &Content<'_>, staged: Option<&Staged>, witness: &impl Witness) -> bool {
+    pub(super) fn adopts(&self, piece: &Content<'_>, staged: Option<&Staged>, facts: &Facts<'_>) -> bool {
         let (Extent::Whole { from, .. }, head) = (&piece.extent, &self.head) else { return false };
         let has_all = || {
             // The removal of such a member may be forgotten here.
@@ -139,9 +132,9 @@ impl Collection {
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
             // The source's `latest` proves nothing: a full node notes writes there that it has passed over.
-            lacks.all(|lacked| {
-                witness.source_has_seen(lacked) || piece.shape.is_patched() && piece.base() == Some(lacked)
-            }) && witness.source_is_as_current(dropped, until)
+            lacks
+                .all(|lacked| facts.source_has_seen(lacked) || piece.shape.is_patched() && piece.base() == Some(lacked))
+                && facts.source_is_as_current(dropped, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
@@ -152,7 +145,7 @@ impl Collection {
         // Readers of a remainder would get a part of the older members.
         let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
         let is_complete = || piece.has_source() && !would_mix && has_all();
-        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || is_complete())
+        has_more && is_next && (facts.is_copy() || facts.breaks(Sabotage::AnySource) || is_complete())
     }
 
     /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.

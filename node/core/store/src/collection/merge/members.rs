@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Merged, Verdict, Witness};
+use super::{Facts, Merged, Verdict};
 use crate::{
     collection::{Collection, ending, head::Head, leaf::Member, piece::Content, staged::Staged, tally::Tally},
     records::Clash,
@@ -29,16 +29,16 @@ impl Collection {
         piece: &Content<'_>,
         staged: Option<Staged>,
         adopts: bool,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
         let can_vouch = piece.can_vouch();
         // An original that has dropped its removals may have taken the removed members again.
-        let takes_all = adopts || witness.is_copy() && can_vouch;
+        let takes_all = adopts || facts.is_copy() && can_vouch;
         let (gone, dropped) = match self.head.gone {
             _ if takes_all => (Stamp::ZERO, Time::ZERO),
             gone if self.head.is_lacking() => (gone, self.head.dropped),
-            gone => (gone.max(witness.floor_if_repeated(&piece.head)), self.head.dropped),
+            gone => (gone.max(facts.floor_if_repeated(&piece.head)), self.head.dropped),
         };
         let floor =
             self.head.cleared.max(gone).max(if dropped > Time::ZERO { Stamp::last_at(dropped) } else { Stamp::ZERO });
@@ -50,13 +50,13 @@ impl Collection {
             return stamps.into_iter().for_each(|stamp| merged.note(stamp));
         }
         let is_new = self.members.view().ranks() + self.members.removed() == 0;
-        let terms = Terms { gone, dropped, can_vouch, is_resent: piece.is_resent(witness), is_new };
+        let terms = Terms { gone, dropped, can_vouch, is_resent: piece.is_resent(facts), is_new };
         match staged {
             Some(staged) if staged.has_any_until(floor) => {
-                staged.visit(|member| self.merge_member(piece, member, terms, witness, merged));
+                staged.visit(|member| self.merge_member(piece, member, terms, facts, merged));
             }
             staged => {
-                piece.leaf.members().for_each(|member| self.merge_member(piece, member, terms, witness, merged));
+                piece.leaf.members().for_each(|member| self.merge_member(piece, member, terms, facts, merged));
                 staged.into_iter().for_each(|staged| self.graft(staged, piece.leaf, merged));
             }
         }
@@ -68,11 +68,11 @@ impl Collection {
         piece: &Content<'_>,
         member: Member<'_>,
         terms @ Terms { gone, dropped, can_vouch, is_resent, is_new }: Terms,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
         if member.stamp <= self.head.cleared {
-            return merged.note_if_ended(self.head.cleared, member, witness);
+            return merged.note_if_ended(self.head.cleared, member, facts);
         }
         if member.stamp <= self.head.base {
             // The base stands for the patches of its own write. It replaces a fold that has missed an earlier one,
@@ -80,7 +80,7 @@ impl Collection {
             let is_base = member.name.is_empty() && member.stamp == self.head.base;
             match self.members.view().member(b"") {
                 Some(held) if is_base && held.stamp == member.stamp && held.value != member.value => {
-                    if piece.head.resent < self.head.resent && !witness.is_copy() {
+                    if piece.head.resent < self.head.resent && !facts.is_copy() {
                         return;
                     }
                     self.members.set(member);
@@ -92,16 +92,16 @@ impl Collection {
         }
         if member.stamp.time <= dropped {
             // A write that was dropped or forgotten here may have removed it. A whole copy will tell.
-            if !witness.has_seen(member.stamp) {
+            if !facts.has_seen(member.stamp) {
                 self.head.lack(member.stamp);
             }
             return;
         }
-        let is_copied = witness.is_copy() && can_vouch;
+        let is_copied = facts.is_copy() && can_vouch;
         merged.shows_use |= member.value.is_some();
         // The original has forgotten the removal, and then accepted a newcomer's older member.
         let is_undone = |held: Member<'_>| {
-            let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && witness.is_settled(held.stamp);
+            let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && facts.is_settled(held.stamp);
             is_copied && held.value.is_none() && member.value.is_some() && is_old
         };
         // A later removal may be forgotten, although this one is not.
@@ -132,48 +132,48 @@ impl Collection {
             }
             held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
                 if let Some(held) = held {
-                    merged.note_field(held, member, witness);
+                    merged.note_field(held, member, facts);
                     if is_undone(held) {
                         self.members.forget(&member.name);
                     }
                 }
-                self.merge_tally(member, terms, is_resent && member.value.is_none(), witness, merged);
+                self.merge_tally(member, terms, is_resent && member.value.is_none(), facts, merged);
                 false
             }
             held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
-                held.into_iter().for_each(|held| merged.note_taken(held, member, witness));
-                self.merge_tally(member, terms, false, witness, merged);
+                held.into_iter().for_each(|held| merged.note_taken(held, member, facts));
+                self.merge_tally(member, terms, false, facts, merged);
                 false
             }
             Some(held) => {
                 if held.value.is_none() {
-                    merged.note_if_ended(held.stamp, member, witness);
+                    merged.note_if_ended(held.stamp, member, facts);
                 }
                 let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
-                merged.has_ended_again |= is_removed && witness.has_seen(member.stamp);
+                merged.has_ended_again |= is_removed && facts.has_seen(member.stamp);
                 // The source counts the removal as seen, and has never got it.
                 let outlives = held.value.is_none() && member.value.is_some() && member.stamp < held.stamp;
-                merged.has_ended_again |= outlives && can_vouch && witness.source_has_seen(held.stamp);
+                merged.has_ended_again |= outlives && can_vouch && facts.source_has_seen(held.stamp);
                 let are_removals = held.value.is_none() && member.value.is_none();
                 let clash = if are_removals { Clash::Removal } else { Clash::Member };
-                merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
+                merged.note_if_concurrent(clash, held.stamp, member.stamp, facts);
                 // A newcomer's older member has taken the place of this one, and its removal is forgotten.
                 let is_outlived = || {
                     let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
                     is_old
                         && held.stamp.origin.region() != member.stamp.origin.region()
-                        && witness.has_origin_watermark(member.stamp)
-                        && !(can_vouch && witness.source_is_as_current(Time::ZERO, gone))
+                        && facts.has_origin_watermark(member.stamp)
+                        && !(can_vouch && facts.source_is_as_current(Time::ZERO, gone))
                 };
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
                 is_undone(held) || is_later && !is_outlived()
             }
             None if member.stamp > gone => true,
             // An older member may still be on its way.
-            None if member.value.is_none() => is_resent || !witness.has_seen(member.stamp),
-            None if witness.has_seen(member.stamp) => false,
+            None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
+            None if facts.has_seen(member.stamp) => false,
             None => {
-                let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], can_vouch, witness, merged);
+                let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], can_vouch, facts, merged);
                 if verdict == Verdict::Removed {
                     merged.note_removed(&member.name, false);
                 }
@@ -194,10 +194,10 @@ pub(super) fn judge_old(
     name: &[u8],
     [value, stamp]: [Stamp; 2],
     can_vouch: bool,
-    witness: &impl Witness,
+    facts: &Facts<'_>,
     merged: &mut Merged,
 ) -> Verdict {
-    let verdict = witness.judge_old(name, value, stamp, head.gone, can_vouch);
+    let verdict = facts.judge_old(name, value, stamp, head.gone, can_vouch);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

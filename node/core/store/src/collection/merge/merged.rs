@@ -3,7 +3,7 @@
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
-use super::Witness;
+use super::Facts;
 use crate::{
     collection::{leaf::Member, tally::Tally},
     records::Clash,
@@ -49,34 +49,34 @@ pub(crate) struct Merged {
 }
 
 impl Merged {
-    pub(super) fn note_if_concurrent(&mut self, clash: Clash, held: Stamp, sent: Stamp, witness: &impl Witness) {
-        if self.conflict.is_none() && witness.are_concurrent(held, sent) {
+    pub(super) fn note_if_concurrent(&mut self, clash: Clash, held: Stamp, sent: Stamp, facts: &Facts<'_>) {
+        if self.conflict.is_none() && facts.are_concurrent(held, sent) {
             self.conflict = Some((clash, held, sent));
         }
     }
 
-    pub(super) fn note_if_ended(&mut self, removal: Stamp, sent: Member<'_>, witness: &impl Witness) {
-        if sent.value.is_some() && sent.stamp <= removal && !witness.has_seen(sent.stamp) {
+    pub(super) fn note_if_ended(&mut self, removal: Stamp, sent: Member<'_>, facts: &Facts<'_>) {
+        if sent.value.is_some() && sent.stamp <= removal && !facts.has_seen(sent.stamp) {
             self.ended = Some(self.ended.map_or((removal, sent.stamp), |first| first.min((removal, sent.stamp))));
         }
     }
 
     /// Notes what a field that is `sent` meets, if either side has an expiry.
-    pub(super) fn note_field(&mut self, held: Member<'_>, sent: Member<'_>, witness: &impl Witness) {
+    pub(super) fn note_field(&mut self, held: Member<'_>, sent: Member<'_>, facts: &Facts<'_>) {
         if held.value.is_none() {
-            self.note_if_ended(held.stamp, Member { stamp: sent.oldest(), ..sent }, witness);
+            self.note_if_ended(held.stamp, Member { stamp: sent.oldest(), ..sent }, facts);
         }
         if [held, sent].into_iter().all(|member| !Tally::of(Some(member)).has_increments()) {
-            self.note_if_concurrent(Clash::Member, held.stamp, sent.stamp, witness);
+            self.note_if_concurrent(Clash::Member, held.stamp, sent.stamp, facts);
         }
     }
 
     /// Notes what a member that is `sent` meets, if either side has increments or was removed by its reader.
-    pub(super) fn note_taken(&mut self, held: Member<'_>, sent: Member<'_>, witness: &impl Witness) {
+    pub(super) fn note_taken(&mut self, held: Member<'_>, sent: Member<'_>, facts: &Facts<'_>) {
         if held.value.is_none() && sent.value.is_none() {
-            self.note_if_concurrent(Clash::Removal, held.stamp, sent.stamp, witness);
+            self.note_if_concurrent(Clash::Removal, held.stamp, sent.stamp, facts);
         } else if held.value.is_none() && Tally::of(Some(held)).reset() >= Some(sent.stamp) {
-            self.note_if_ended(held.stamp, sent, witness);
+            self.note_if_ended(held.stamp, sent, facts);
         }
     }
 

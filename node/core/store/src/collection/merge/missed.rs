@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Witness, forgotten::by_name};
+use super::{Facts, forgotten::by_name};
 use crate::collection::{
     Collection,
     head::Head,
@@ -15,22 +15,22 @@ impl Collection {
     /// Returns whether a region that was never heard here has created the same key.
     ///
     /// Agreement: it may have copied a region that has evicted the key, and count all members here as seen.
-    pub(super) fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
+    pub(super) fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> bool {
         let born = piece.head.born;
         born > Stamp::ZERO
             && born != before.born
             && before.born > self.head.cleared
             && !before.is_lacking()
-            && !witness.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born })
+            && !facts.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born })
     }
 
     /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has
     /// evicted the write has passed on its watermark.
-    pub(super) fn is_missed_by(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+    pub(super) fn is_missed_by(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let (head, sent) = (&self.head, &piece.head);
         let is_missed = |write: Stamp| {
             let is_named = write.time <= sent.dropped || sent.latest.covers(write);
-            write > head.cleared.max(sent.gone) && !is_named && witness.source_has_seen(write)
+            write > head.cleared.max(sent.gone) && !is_named && facts.source_has_seen(write)
         };
         matches!(piece.extent, Extent::Whole { to: None, .. })
             && !head.is_lacking()
@@ -40,18 +40,18 @@ impl Collection {
     /// As [`is_missed_by`](Self::is_missed_by), for the members in the range of a piece that has been merged. Its head
     /// may name a write of which only the stamp has come to the source.
     #[cold]
-    pub(super) fn has_member_missed_by(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+    pub(super) fn has_member_missed_by(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let Extent::Whole { from, to } = &piece.extent else { return false };
         // A trim between two pieces leaves no removals.
         let may_be_trimmed = piece.shape == Shape::Stream && (to.is_some() || !piece.begins_copy());
-        if may_be_trimmed || witness.is_copy() || self.head.is_lacking() {
+        if may_be_trimmed || facts.is_copy() || self.head.is_lacking() {
             return false;
         }
         let (sent, floor) = (by_name(piece, piece.shape), piece.head.gone.max(Stamp::last_at(piece.head.dropped)));
         let is_missed = |held: Member<'_>, write: Stamp| {
             write > floor.max(self.head.base)
                 && !sent(&held.name).is_some_and(|sent| sent.has_write(|it| it == write))
-                && witness.source_has_seen(write)
+                && facts.source_has_seen(write)
         };
         let mut is_found = false;
         self.members.view().visit_range(from, to.as_ref(), |held| {

@@ -3,7 +3,7 @@
 //! `docs/merge.md` specifies the steps.
 //!
 //! ```text
-//! witness    what the merge asks of the node
+//! facts      what both ends have seen and forgotten
 //! head       the shape, what has ended, and the expiry
 //! lacks      writes that are missing here
 //! forgotten  members that the source may have removed
@@ -13,6 +13,7 @@
 //! merged     what the node has to do afterwards
 //! ```
 
+mod facts;
 mod forgotten;
 mod head;
 mod lacks;
@@ -20,13 +21,12 @@ mod members;
 mod merged;
 mod missed;
 mod tallies;
-mod witness;
 
 use clock::{Stamp, Time};
 
 pub(crate) use self::{
+    facts::{Facts, Verdict},
     merged::Merged,
-    witness::{Verdict, Witness},
 };
 use super::{
     Collection,
@@ -37,64 +37,64 @@ use super::{
 
 impl Collection {
     /// Merges the content of a piece.
-    pub(crate) fn merge(&mut self, piece: &Content<'_>, witness: &impl Witness) -> Merged {
-        self.merge_with(piece, None, witness)
+    pub(crate) fn merge(&mut self, piece: &Content<'_>, facts: &Facts<'_>) -> Merged {
+        self.merge_with(piece, None, facts)
     }
 
     /// Merges a piece, and the members that are `staged` with it.
-    pub(super) fn merge_with(&mut self, piece: &Content<'_>, staged: Option<Staged>, witness: &impl Witness) -> Merged {
+    pub(super) fn merge_with(&mut self, piece: &Content<'_>, staged: Option<Staged>, facts: &Facts<'_>) -> Merged {
         if self.members.shape.is_patched()
             && let Some(piece) = piece.as_base(self.members.shape, &mut Vec::new())
         {
-            return self.merge_with(&piece, None, witness);
+            return self.merge_with(&piece, None, facts);
         }
         if piece.shape.is_patched() {
-            self.meet_patches(piece, witness);
+            self.meet_patches(piece, facts);
         }
         let (before, had_base) = (self.head.clone(), self.has_base());
         let mut merged = Merged { shows_use: piece.head.expiry.is_some(), ..Merged::default() };
-        self.merge_head(piece, witness, &mut merged);
+        self.merge_head(piece, facts, &mut merged);
 
         let known_lacks = self.head.lacks.clone();
-        self.find_lacks(piece, &before, witness);
+        self.find_lacks(piece, &before, facts);
         let dropped = self.head.dropped_by(&piece.head);
         let may_adopt = dropped == Time::ZERO || {
-            self.take_lacks(piece, &before, witness);
-            self.take_lost(piece, &before, witness, &mut merged);
-            self.meet_remainder(piece, &before, witness)
+            self.take_lacks(piece, &before, facts);
+            self.take_lost(piece, &before, facts, &mut merged);
+            self.meet_remainder(piece, &before, facts)
         };
-        let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
-        self.judge_held(piece, &before, witness, &mut merged);
+        let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), facts), self.head.lacks.clone());
+        self.judge_held(piece, &before, facts, &mut merged);
         if piece.shape == self.members.shape {
-            let is_checked = staged.is_none() && piece.is_resent(witness);
-            self.merge_members(piece, staged, adopts, witness, &mut merged);
-            merged.is_missed |= is_checked && self.has_member_missed_by(piece, witness);
+            let is_checked = staged.is_none() && piece.is_resent(facts);
+            self.merge_members(piece, staged, adopts, facts, &mut merged);
+            merged.is_missed |= is_checked && self.has_member_missed_by(piece, facts);
         }
-        self.note_lost_expiry(piece, &before, witness, &mut merged);
+        self.note_lost_expiry(piece, &before, facts, &mut merged);
 
-        self.take_lacks(piece, &before, witness);
+        self.take_lacks(piece, &before, facts);
         self.note_new_lacks(&known_lacks, &mut merged);
-        self.take_lost(piece, &before, witness, &mut merged);
+        self.take_lost(piece, &before, facts, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
-        self.end_piece(piece, adopts && self.head.lacks == lacks, witness, &mut merged);
-        self.merge_creation(piece, dropped, witness, &mut merged);
+        self.end_piece(piece, adopts && self.head.lacks == lacks, facts, &mut merged);
+        self.merge_creation(piece, dropped, facts, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
-        self.conclude(piece, &before, witness, &mut merged);
+        self.conclude(piece, &before, facts, &mut merged);
         merged
     }
 
     /// Carries out a doubt, or else takes over the floor of the source. It `adopts` a copy that brings back all that
     /// is missing here.
-    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
+    fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
         if merged.doubted > Time::ZERO {
             self.drop_in_doubt(merged.doubted, piece.head.gone);
-            if witness.is_copy() && piece.shape == self.members.shape {
+            if facts.is_copy() && piece.shape == self.members.shape {
                 self.restore(piece);
             }
         } else if let Extent::Whole { to, .. } = &piece.extent {
             if to.is_none() {
-                self.take_floor(piece, adopts, witness, merged);
+                self.take_floor(piece, adopts, facts, merged);
             }
             self.end_copy(piece, to.as_ref(), adopts, merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {
@@ -104,21 +104,21 @@ impl Collection {
     }
 
     /// Compares the result with the state `before`, and with the piece.
-    fn conclude(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness, merged: &mut Merged) {
+    fn conclude(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         // A source that lacks a part does not name the write that has cleared the key.
         // And a later fold hides from a replica that some of its patches were deleted.
         let has_patches =
             self.members.shape.is_patched() && self.head.base == Stamp::ZERO && self.head.born == before.born;
         merged.is_regained |= (merged.stamps.is_empty() || has_patches) && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
-        merged.is_missed |= self.is_missed_by(piece, witness)
-            || self.meets_newcomer(piece, before, witness)
-            || self.outlasts_remainder(piece, before, witness, merged);
+        merged.is_missed |= self.is_missed_by(piece, facts)
+            || self.meets_newcomer(piece, before, facts)
+            || self.outlasts_remainder(piece, before, facts, merged);
         if piece.head.dropped.max(before.dropped) > Time::ZERO {
-            self.compare_remainders(piece, before, witness, merged);
+            self.compare_remainders(piece, before, facts, merged);
         }
         // No further piece will say that all of the creation is sent. Only a watermark does.
-        let is_last = (piece.extent != Extent::Changes || witness.is_copy()) && !merged.is_copying;
+        let is_last = (piece.extent != Extent::Changes || facts.is_copy()) && !merged.is_copying;
         merged.wants_copy |= is_last && self.head.awaits_creation() && !self.head.is_lacking();
         merged.has_changed =
             merged.is_regained || !merged.unsettled.is_empty() || !merged.stamps.is_empty() || self.head != *before;

@@ -5,7 +5,7 @@
 use clock::{Stamp, Time};
 
 use super::{
-    Merged, Verdict, Witness,
+    Facts, Merged, Verdict,
     members::{Terms, judge_old},
 };
 use crate::{
@@ -14,12 +14,12 @@ use crate::{
 };
 
 /// The two states of a member. Each method cuts down what is `sent`, and returns `None` if nothing of it is taken.
-struct Meeting<'a, W> {
+struct Meeting<'a> {
     member: Member<'a>,
     sent: Tally<'a>,
     held: Tally<'a>,
     terms: Terms,
-    witness: &'a W,
+    facts: &'a Facts<'a>,
 }
 
 impl Collection {
@@ -29,28 +29,28 @@ impl Collection {
         member: Member<'_>,
         terms: Terms,
         is_kept: bool,
-        witness: &impl Witness,
+        facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
         let (head, held) = (&mut self.head, Tally::of(self.members.view().member(&member.name)));
-        let mut meeting = Meeting { member, sent: Tally::of(Some(member)), held, terms, witness };
+        let mut meeting = Meeting { member, sent: Tally::of(Some(member)), held, terms, facts };
         let Some(is_removed) = meeting.admit(head, merged) else { return };
         let Meeting { sent, held, .. } = meeting;
         if let Some((last, reset)) = sent.reset().and_then(|reset| Some((held.straddling(reset)?, reset))) {
-            merged.note_if_concurrent(Clash::Increment, last, reset, witness);
+            merged.note_if_concurrent(Clash::Increment, last, reset, facts);
         } else if let Some((last, reset)) = held.reset().and_then(|reset| Some((sent.straddling(reset)?, reset))) {
-            merged.note_if_concurrent(Clash::Increment, reset, last, witness);
+            merged.note_if_concurrent(Clash::Increment, reset, last, facts);
         }
         let mut joined = held.clone();
         joined.join(sent);
         let is_left = joined.terms().next().is_some();
         if is_removed {
             merged.note_removed(&member.name, is_left);
-        } else if joined.is_overfull() && !head.is_partial() && !witness.is_copy() {
+        } else if joined.is_overfull() && !head.is_partial() && !facts.is_copy() {
             merged.unsettled.push((*member.name).into());
         }
         if joined == held
-            || held == Tally::default() && !is_left && !is_kept && joined.writes().all(|it| terms.is_old(it, witness))
+            || held == Tally::default() && !is_left && !is_kept && joined.writes().all(|it| terms.is_old(it, facts))
         {
             return;
         }
@@ -67,46 +67,45 @@ impl Collection {
 
 impl Terms {
     /// Returns whether a write has arrived before, and its removal may be forgotten.
-    fn is_old(self, write: Stamp, witness: &impl Witness) -> bool {
-        write <= self.gone && witness.has_seen(write)
+    fn is_old(self, write: Stamp, facts: &Facts<'_>) -> bool {
+        write <= self.gone && facts.has_seen(write)
     }
 }
 
-impl<W: Witness> Meeting<'_, W> {
+impl Meeting<'_> {
     /// Returns whether a term counts as removed because of its trace.
     fn admit(&mut self, head: &mut Head, merged: &mut Merged) -> Option<bool> {
-        let Self { terms, witness, .. } = *self;
+        let Self { terms, facts, .. } = *self;
         self.sent.clear(head.cleared);
         // Finality: a share that was only evicted here still has to be taken in the nodes that get it from this one.
         let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
-        let has_news = self.sent.writes().any(|write| !terms.is_old(write, witness));
-        self.sent
-            .drop_idle_shares(&self.held, |last| terms.is_old(last, witness) && !(has_news && last.time <= missing));
+        let has_news = self.sent.writes().any(|write| !terms.is_old(write, facts));
+        self.sent.drop_idle_shares(&self.held, |last| terms.is_old(last, facts) && !(has_news && last.time <= missing));
         let is_whole = terms.dropped > Time::ZERO && self.admit_to_remainder(head)?;
         let doubtful = if is_whole { Vec::new() } else { self.sent.terms_in_doubt(&self.held, terms.gone) };
         if !head.is_lacking() {
             return self.admit_to_served(head, &doubtful, merged);
         }
         // Finality: a sum is drained and forgotten, and an old piece is repeated.
-        (has_news || witness.is_copy()).then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
+        (has_news || facts.is_copy()).then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
     }
 
     /// Returns whether the terms from before the remainder's time count. A write that was dropped here may have ended
     /// them, unless the source has seen it.
     fn admit_to_remainder(&mut self, head: &mut Head) -> Option<bool> {
-        let Self { terms: Terms { gone, dropped, can_vouch, .. }, witness, .. } = *self;
+        let Self { terms: Terms { gone, dropped, can_vouch, .. }, facts, .. } = *self;
         let unknown = if head.lacks.0.is_empty() { gone.min(Stamp::last_at(dropped)) } else { Stamp::last_at(dropped) };
         if self.sent.terms_in_doubt(&self.held, unknown).is_empty() {
             return Some(false);
         }
-        if self.sent.writes().all(|write| witness.has_seen(write)) && !self.is_source_current() {
+        if self.sent.writes().all(|write| facts.has_seen(write)) && !self.is_source_current() {
             // Finality: a piece from before a drain is repeated, after all regions have seen the drain.
             return None;
         }
-        let is_whole = can_vouch && witness.is_settled(gone.max(Stamp::last_at(dropped)));
-        if !can_vouch && !witness.is_copy() && self.sent.last_across(dropped).is_none() {
+        let is_whole = can_vouch && facts.is_settled(gone.max(Stamp::last_at(dropped)));
+        if !can_vouch && !facts.is_copy() && self.sent.last_across(dropped).is_none() {
             // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
-            self.sent.writes().filter(|it| it.time <= dropped && !witness.has_seen(*it)).for_each(|it| head.lack(it));
+            self.sent.writes().filter(|it| it.time <= dropped && !facts.has_seen(*it)).for_each(|it| head.lack(it));
             self.sent.drop_until(Stamp::last_at(dropped));
         } else if !is_whole {
             head.hide_remainder();
@@ -116,17 +115,16 @@ impl<W: Witness> Meeting<'_, W> {
 
     /// A `doubtful` term may only have been dropped here. A whole copy will tell.
     fn admit_to_hidden(&mut self, head: &mut Head, mut doubtful: Vec<Stamp>) -> Option<()> {
-        let Self { member, terms: Terms { gone, can_vouch, .. }, witness, .. } = *self;
-        if !witness.is_copy() {
+        let Self { member, terms: Terms { gone, can_vouch, .. }, facts, .. } = *self;
+        if !facts.is_copy() {
             // As for a plain member, the floor ends no write that a returning region has made in its absence.
-            let is_accepted = |term| witness.judge_old(&member.name, term, term, gone, can_vouch) == Verdict::Accepted;
-            doubtful.retain(|term| term.time <= head.missing() || witness.has_seen(*term) || !is_accepted(*term));
+            let is_accepted = |term| facts.judge_old(&member.name, term, term, gone, can_vouch) == Verdict::Accepted;
+            doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
             // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
             match doubtful.iter().max().filter(|_| !(can_vouch && self.is_source_current())) {
                 Some(latest) if self.sent.last_across(latest.time).is_none() => self.sent.drop_until(*latest),
-                Some(_) if !witness.is_settled(gone) => {
-                    let is_news =
-                        |write: &Stamp| !witness.has_seen(*write) && self.held.writes().all(|it| it != *write);
+                Some(_) if !facts.is_settled(gone) => {
+                    let is_news = |write: &Stamp| !facts.has_seen(*write) && self.held.writes().all(|it| it != *write);
                     self.sent.writes().filter(is_news).for_each(|write| head.lack(write));
                     return None;
                 }
@@ -134,7 +132,7 @@ impl<W: Witness> Meeting<'_, W> {
             }
         }
         // Finality: a source that hides the sum may itself have it from a region that has missed a removal.
-        let is_vouched = witness.is_settled(gone) && (can_vouch || witness.is_copy());
+        let is_vouched = facts.is_settled(gone) && (can_vouch || facts.is_copy());
         doubtful.retain(|term| !is_vouched || term.time > head.lost);
         doubtful.into_iter().for_each(|term| head.lack(term));
         Some(())
@@ -143,13 +141,13 @@ impl<W: Witness> Meeting<'_, W> {
     /// A `doubtful` term that has arrived before was removed here, and any other one is judged. Returns whether one
     /// counts as removed because of its trace.
     fn admit_to_served(&mut self, head: &mut Head, doubtful: &[Stamp], merged: &mut Merged) -> Option<bool> {
-        let Self { member, terms: Terms { can_vouch, .. }, witness, .. } = *self;
+        let Self { member, terms: Terms { can_vouch, .. }, facts, .. } = *self;
         let mut is_removed = false;
         // A field that is missing here may have lapsed before its extension has arrived.
-        let extension = self.sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
+        let extension = self.sent.expiry_stamp().filter(|stamp| member.value.is_some() && !facts.has_seen(*stamp));
         for &term in doubtful {
-            let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
-            match news.map(|news| judge_old(head, &member.name, [term, news], can_vouch, witness, merged)) {
+            let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);
+            match news.map(|news| judge_old(head, &member.name, [term, news], can_vouch, facts, merged)) {
                 Some(Verdict::Lost) => return None,
                 Some(Verdict::Accepted | Verdict::Unknown) => {}
                 Some(Verdict::Removed) | None => {
@@ -163,6 +161,6 @@ impl<W: Witness> Meeting<'_, W> {
 
     /// Returns whether the source has seen all that was forgotten here.
     fn is_source_current(&self) -> bool {
-        self.witness.is_copy() || self.witness.source_is_as_current(Time::ZERO, self.terms.gone)
+        self.facts.is_copy() || self.facts.source_is_as_current(Time::ZERO, self.terms.gone)
     }
 }

@@ -27,7 +27,7 @@ use super::{
     Collection,
     head::{Head, just_under},
     leaf::Member,
-    merge::{Merged, Witness},
+    merge::{Facts, Merged},
     order::{Place, Shape},
     piece::Content,
 };
@@ -114,51 +114,51 @@ impl Collection {
     }
 
     /// Prepares a string for a piece of a patched one: takes its shape, and makes the fold that it names.
-    pub(super) fn meet_patches(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    pub(super) fn meet_patches(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         if self.members.shape == Shape::Counter && self.head.is_unchanged() && !self.members.view().has_increments() {
             self.members.reshape(piece.shape);
             self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
         }
-        self.unfold(piece, witness);
+        self.unfold(piece, facts);
         let (head, base) = (&self.head, piece.head.base);
         // Had the write been a `SET`, it would be the base here.
-        let has_arrived = || witness.is_settled(base) || witness.has_all_until(base.time);
-        let is_here = || head.latest.covers(base) && (witness.is_copy() || has_arrived());
+        let has_arrived = || facts.is_settled(base) || facts.has_all_until(base.time);
+        let is_here = || head.latest.covers(base) && (facts.is_copy() || has_arrived());
         let is_fold = self.members.shape == piece.shape && base > head.base.max(head.cleared) && is_here();
-        let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
+        let is_served = || !head.is_lacking() && head.has_begun(|named| facts.has_seen(named));
         if is_fold && is_served() && !self.members.view().is_empty() {
-            self.follow_fold(piece, witness);
+            self.follow_fold(piece, facts);
         }
     }
 
     /// Makes the base that a piece names, from the patches here or else from the piece.
-    fn follow_fold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn follow_fold(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (head, base) = (&self.head, piece.head.base);
         let sent = piece.leaf.members().next().filter(|_| piece.base() == Some(base)).and_then(|sent| sent.value);
         // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
-        let is_all = witness.is_copy() && piece.can_vouch();
+        let is_all = facts.is_copy() && piece.can_vouch();
         // A region with an older part answers the creation before any region folds it.
-        let is_unanswered = head.resent < head.named && head.named <= base && !witness.is_copy();
+        let is_unanswered = head.resent < head.named && head.named <= base && !facts.is_copy();
         let is_level =
             head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && (is_all || is_unanswered);
-        let has_arrived = sent.is_some() || is_all || witness.has_all_until(base.time);
+        let has_arrived = sent.is_some() || is_all || facts.has_all_until(base.time);
         let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
         // Agreement: the base may also be a converted counter, whose increments have ended here.
         let own = image.as_ref().filter(|image| sent.is_none() || image.ends_with(base, piece.shape));
         // Finality: a delete is forgotten, a client writes the key again, and an old copy is repeated.
-        let is_current = || piece.can_vouch() && witness.source_is_as_current(Time::ZERO, head.gone);
-        let sent = sent.filter(|_| base > head.gone || witness.is_copy() || is_current());
+        let is_current = || piece.can_vouch() && facts.source_is_as_current(Time::ZERO, head.gone);
+        let sent = sent.filter(|_| base > head.gone || facts.is_copy() || is_current());
         if let Some(value) = own.map(Image::bytes).or(sent).filter(|_| head.dropped <= base.time) {
             self.rebase(base, value);
         }
     }
 
     /// Takes back a fold if a whole copy still has its patches, and the result is missing here or may be wrong.
-    fn unfold(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn unfold(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let base = self.head.base;
         // Agreement: a replica folds, and its primary gets an earlier patch of a newcomer before its own turn.
-        let is_outdated = witness.is_copy() && piece.head.resent > self.head.resent;
-        let is_fold = || witness.is_copy() || witness.is_settled(base);
+        let is_outdated = facts.is_copy() && piece.head.resent > self.head.resent;
+        let is_fold = || facts.is_copy() || facts.is_settled(base);
         if base > Stamp::ZERO
             && (is_outdated || self.head.is_partial() && !self.has_base())
             && self.members.shape == piece.shape

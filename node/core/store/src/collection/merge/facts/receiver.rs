@@ -1,0 +1,72 @@
+//! Which writes have arrived at the receiver of a piece.
+
+use clock::{Stamp, Time};
+
+use super::{Facts, is_real};
+use crate::{collection::head::Head, knowledge::Source, records::bit};
+
+impl Facts<'_> {
+    /// Returns whether this write, or what has replaced it, has arrived at the receiver.
+    pub(crate) fn has_seen(&self, stamp: Stamp) -> bool {
+        // A slot that moves back here has been dropped, with the writes of this origin.
+        if self.is_copy() {
+            return !self.here.is_news(self.slot, stamp);
+        }
+        self.here.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp) || self.is_repeated(stamp)
+    }
+
+    /// Returns whether a watermark of the stamp's own origin has covered it. Unlike [`has_seen`](Self::has_seen), this
+    /// ignores the base, which also covers regions that are unknown here.
+    pub(crate) fn has_origin_watermark(&self, stamp: Stamp) -> bool {
+        stamp.origin == self.here.origin() || self.here.has_origin_watermark(self.slot, stamp)
+    }
+
+    /// Returns whether a watermark of the stamp's region has covered it, from any origin of that region.
+    pub(crate) fn has_region_watermark(&self, Stamp { time, origin }: Stamp) -> bool {
+        let (here, region) = (self.here, origin.region());
+        let is_heir = region == here.origin().region() && self.sender.source == Source::Region;
+        is_heir || time <= here.seen().least_of_regions(self.slot, bit(region))
+    }
+
+    /// Returns whether all that other regions have written up to a time has arrived at the receiver.
+    pub(crate) fn has_all_until(&self, time: Time) -> bool {
+        time <= self.here.arrived(self.slot)
+    }
+
+    /// Returns the time after which a third region may still bring what is missing; the greatest if none is waited for.
+    pub(crate) fn awaited_after(&self) -> Time {
+        if self.is_copy() { Time::MAX } else { self.here.awaited_after(self.slot, self.is_overdue) }
+    }
+
+    /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a newcomer
+    /// has created does not have that floor itself.
+    pub(crate) fn floor_if_repeated(&self, sent: &Head) -> Stamp {
+        let Self { here, slot, sender, .. } = *self;
+        let is_repeated = sender.source == Source::Region
+            && sent.latest.iter().chain([sent.top]).all(|stamp| here.has_origin_watermark(slot, stamp))
+            && (sender.seen.is_none() || self.overtaken().is_some());
+        if is_repeated { self.floor } else { Stamp::ZERO }
+    }
+
+    /// Returns whether the source's region has made a write in an incarnation that it no longer lists, and has sent a
+    /// later watermark. Usually the base covers such a write, but it is withdrawn while a region joins.
+    fn is_of_forgotten_incarnation(&self, stamp @ Stamp { origin, .. }: Stamp) -> bool {
+        self.sender.region == Some(origin.region())
+            && self.sender.seen.is_some_and(|seen| seen.at(origin) == Time::ZERO)
+            && self.has_region_watermark(stamp)
+    }
+
+    /// Returns whether a write of the source's region comes in a scan that a later watermark of the source has overtaken.
+    /// It has arrived before, even if it is one of the last writes of a failed primary, which no watermark names.
+    fn is_repeated(&self, Stamp { time, origin }: Stamp) -> bool {
+        let is_own_scan = self.sender.is_scanning && self.sender.region == Some(origin.region());
+        is_own_scan && self.overtaken().is_some_and(|sent| time <= sent)
+    }
+
+    /// Returns when the source has said what it has seen, if a later watermark of the source has arrived since.
+    fn overtaken(&self) -> Option<Time> {
+        let own = self.sender.seen?.iter().filter(|(of, _)| Some(of.region()) == self.sender.region);
+        let (origin, sent) = own.filter(|(of, _)| is_real(*of)).max_by_key(|(_, to)| *to)?;
+        self.here.has_origin_watermark(self.slot, Stamp { time: sent.next(), origin }).then_some(sent)
+    }
+}

@@ -1,0 +1,147 @@
+//! Which writes had arrived at the source of a piece.
+
+use clock::{Origin, RegionId, Stamp, Time};
+
+use super::{Facts, is_real};
+use crate::{
+    knowledge::Source,
+    progress::{Seen, Trace, all_of},
+    records::bit,
+};
+
+impl Facts<'_> {
+    /// Returns whether the frontier shows that the source has seen a stamp. A copy has the frontier of its original, which
+    /// may have forgotten the stamp.
+    pub(crate) fn is_settled(&self, stamp: Stamp) -> bool {
+        // Finality: the frontier has not waited for a region that returns.
+        let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
+        stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer)
+    }
+
+    /// As [`has_seen`](Self::has_seen), for the source.
+    pub(crate) fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        if self.sender.source == Source::Replica && origin == self.here.origin() {
+            // A former primary's watermark says nothing about the writes of its successor.
+            return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
+        }
+        let has_arrived = time <= self.content.arrived && self.content.regions & bit(origin.region()) != 0;
+        (has_arrived || self.sender.seen.is_some() && time <= self.source_has_had(origin)) && !self.is_returned(stamp)
+    }
+
+    /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
+    pub(crate) fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
+        let (&Self { here, slot, .. }, own) = (self, self.here.origin());
+        if self.sender.source == Source::Replica && until > here.birth() {
+            // A former primary's watermark says nothing about the deletes of its successor.
+            return false;
+        }
+        let reached = |origin: Origin| {
+            let is_member = here.members() & bit(origin.region()) != 0;
+            let is_forgotten_early = here.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
+            // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
+            let forgotten = match (is_member, is_forgotten_early) {
+                (true, false) => Time::ZERO,
+                // Agreement: no watermark will cover the last writes of a region that stays away.
+                (true, true) => here.forgotten_of(slot, origin),
+                (false, _) => Time::MAX,
+            };
+            let heard = here.heard().at(slot, origin).min(forgotten);
+            let of_others = here.seen().at(slot, origin).max(heard);
+            Stamp { time: until.min(if origin == own { here.hlc.last() } else { of_others }), origin }
+        };
+        let origins = here.seen().origins().chain(here.heard().origins()).chain([own]);
+        let is_known = |stamp: Stamp| {
+            after > Time::ZERO && stamp.time <= after
+                || self.sender.seen.is_some_and(|seen| is_covered(seen, stamp))
+                || self.source_has_seen(stamp)
+        };
+        let has_no_doubt = |seen: &Seen| here.doubt_at(seen, slot, self.key) == Time::ZERO;
+        until <= self.content.arrived
+            || self.is_absent && until <= self.floor.time && self.sender.seen.is_some_and(has_no_doubt)
+            || origins.filter(|origin| is_real(*origin)).all(|it| is_known(reached(it)))
+    }
+
+    /// Returns whether the source has seen some region further than the receiver, up to a time.
+    pub(crate) fn is_behind(&self, until: Time) -> bool {
+        match self.sender.seen {
+            Some(seen) => self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0,
+            None => self.is_copy() && self.here.arrived(self.slot) < until,
+        }
+    }
+
+    /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
+    pub(crate) fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
+        self.here.are_concurrent(self.slot, held, sent, self.sender.row)
+    }
+
+    /// Returns the time up to which the source may have had the writes of an origin.
+    pub(super) fn source_has_had(&self, origin: Origin) -> Time {
+        let Some(seen) = self.sender.seen else { return Time::MAX };
+        // A write stays: a region starts empty, and restarts before its refill. Its watermarks have a gap.
+        let awaits_refill = self.sender.region == Some(origin.region())
+            && seen.at(origin) == Time::ZERO
+            && seen.iter().all(|(of, time)| of.region() == origin.region() || time == Time::ZERO);
+        if awaits_refill { Time::ZERO } else { seen.at(all_of(origin.region())).max(seen.at(origin)) }
+    }
+
+    /// Returns the regions that the source has `seen` further than the receiver up to a time, with one bit for each id.
+    /// Newcomers and removed regions count only if the question `is_early`: about what was forgotten early.
+    pub(super) fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
+        let (own, ours) = (self.here.origin().region(), self.here.seen().of(self.slot));
+        let has_met = ours.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
+        // A predecessor has met the others if the source has more of its writes than this node.
+        let is_predecessor = |origin| are_siblings(origin, self.here.origin()) && origin != self.here.origin();
+        let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > ours.at(origin));
+        let is_ahead = |&(origin, time): &(Origin, Time)| {
+            if is_predecessor(origin) {
+                // Finality: a primary sends a delete and fails, and the source forgets it before the successor connects.
+                return is_early && !self.is_copy() && time > seen.base() && ours.at(origin) < time.min(until);
+            }
+            let reached = self.here.known_of(self.slot, origin.region());
+            let counts = if self.here.members() & bit(origin.region()) == 0 {
+                // The source has passed on the last writes of a removed region before its own watermark.
+                is_early && time > seen.base()
+            } else {
+                // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
+                let is_heard = reached > Time::ZERO || Some(origin.region()) == self.sender.region;
+                let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
+                let is_copied = !has_met && (self.has_foreign || self.is_absent || has_lost());
+                !self.here.is_newcomer(self.slot, origin.region()) || is_early || is_copied
+            };
+            counts && reached < time.min(until)
+        };
+        seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
+    }
+
+    /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
+    /// the successor has passed it before it was returned.
+    fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && Time::ZERO < to && to < time);
+        let lacks = |seen: &Seen| ends_before(seen) && is_covered_by_successor(seen, stamp);
+        self.sender.source == Source::Region
+            && self.sender.seen.is_some_and(lacks)
+            && self.here.has_origin_watermark(self.slot, stamp)
+    }
+
+    /// Returns whether the source has a trace that may stem from a region's write to the key.
+    ///
+    /// Finality: a newcomer removes a member, forgets that early, and the source passes on its traces and its watermark.
+    fn may_have_trace_of(&self, region: RegionId) -> bool {
+        let traces = self.sender.told.map(|told| &told.traces);
+        traces.is_some_and(|traces| traces.may_have_members() || traces.has_key(Trace::of_key(self.key), bit(region)))
+    }
+}
+
+/// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
+fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
+    stamp.time <= seen.at(stamp.origin) || is_covered_by_successor(seen, stamp)
+}
+
+fn is_covered_by_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
+    let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
+    seen.iter().any(|(other, to)| are_siblings(other, origin) && is_later(other) && time <= to)
+}
+
+fn are_siblings(other: Origin, origin: Origin) -> bool {
+    other.region() == origin.region() && is_real(other)
+}

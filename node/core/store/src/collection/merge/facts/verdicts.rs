@@ -1,0 +1,122 @@
+//! Judges a write that one end has, and that a removal forgotten by the other end may have ended.
+
+use clock::{Stamp, Time};
+
+use super::Facts;
+use crate::{
+    knowledge::Source,
+    progress::{Seen, Told, Trace},
+    records::bit,
+};
+
+/// What becomes of a write that may be older than a forgotten removal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It is not older.
+    Accepted,
+    /// It is lost, as one of the last writes of a failed primary.
+    Lost,
+    /// A removal of this very member was forgotten, and may be the later change. The member is removed.
+    Removed,
+    /// That is unknown, so the collection is incomplete.
+    Unknown,
+}
+
+impl Facts<'_> {
+    /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
+    /// has not arrived there.
+    pub(crate) fn doubts(&self, gone: Stamp) -> bool {
+        let own = self.here.origin().region();
+        let knows_region = |seen: &Seen| {
+            seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
+        };
+        let is_concerned = |seen: &Seen| knows_region(seen) || !self.content.ends_only_seen;
+        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && is_concerned(seen))
+    }
+
+    /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
+    /// all of the collection `can_vouch` for it. If the news is the extension of a field, its `value` is older.
+    pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
+        let Self { here, slot, key, .. } = *self;
+        let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
+        if is_vouched(floor) {
+            return Verdict::Accepted;
+        }
+        if value < stamp && here.is_newcomer(slot, stamp.origin.region()) && here.has_had(slot, value) {
+            // An absent region has extended a field, which may have been removed here or have lapsed.
+            return Verdict::Removed;
+        }
+        let (has_had, region) = (here.has_had(slot, stamp), bit(stamp.origin.region()));
+        if has_had && stamp.origin != here.origin() && stamp.time > here.seen().least_of_regions(slot, region) {
+            // It has come without a watermark, before its region was removed.
+            return Verdict::Removed;
+        }
+        let settled = if has_had { Stamp::last_at(here.settings.frontier()).min(floor) } else { Stamp::ZERO };
+        let of_key = here.floor_of(slot, key, has_had, floor).max(settled);
+        if here.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+            Verdict::Removed
+        } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
+            if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
+        } else {
+            Verdict::Accepted
+        }
+    }
+
+    /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
+    pub(crate) fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
+        if !self.doubts(gone) {
+            return Verdict::Accepted;
+        }
+        let has_had = stamp.time <= self.source_has_had(stamp.origin);
+        let Some(told) = self.sender.told else {
+            return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
+        };
+        if told.traces.has(Trace::of_key(self.key).of_member(name)) {
+            Verdict::Removed
+        } else if stamp <= self.doubt_of_key(told, has_had, gone) {
+            Verdict::Unknown
+        } else {
+            Verdict::Accepted
+        }
+    }
+
+    /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
+    /// cannot send a whole copy.
+    pub(crate) fn doubted_until(&self, latest: Stamp, gone: Stamp) -> Time {
+        if self.content.ends_only_seen && self.is_level(gone) || !self.doubts(gone) {
+            return Time::ZERO;
+        }
+        let until = |has_had: bool| match self.sender.told.filter(|told| !told.traces.may_have_members()) {
+            Some(told) => self.doubt_of_key(told, has_had, gone).time,
+            None if has_had || !self.content.ends_only_seen => gone.time,
+            None => Time::ZERO,
+        };
+        until(true).min(self.source_has_had(latest.origin)).max(until(false)).min(latest.time)
+    }
+
+    /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
+    /// which has not arrived here. The source `has_had` the writes in question or not.
+    fn doubt_of_key(&self, told: &Told, has_had: bool, gone: Stamp) -> Stamp {
+        let seen = self.sender.seen.filter(|_| !self.is_copy());
+        let ahead =
+            |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
+        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(Stamp::last_at(told.traces.latest)), true)) {
+            return gone;
+        }
+        let floor = told.untraced_of(self.key).part_of(gone, has_had);
+        let is_early = told.untraced.early > Time::ZERO;
+        if self.doubts(floor) && ahead(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
+            floor
+        } else {
+            Stamp::ZERO
+        }
+    }
+
+    /// Returns whether this node has itself forgotten up to a stamp behind the frontier, and so has had all removals.
+    fn is_level(&self, gone: Stamp) -> bool {
+        let untraced = self.here.floor_parts(self.slot).untraced();
+        let of_key = if self.here.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
+        let of_slot = if untraced.early == Time::ZERO { untraced.stamp.min(self.floor) } else { Stamp::ZERO };
+        !self.is_copy() && gone <= of_key.max(of_slot)
+    }
+}
