@@ -37,6 +37,9 @@
 //! events      what has happened to a key, for keyspace notifications
 //! waiters     which clients wait for members
 //! graveyard   which tombstones and markers wait to be forgotten
+//! lacks       which keys are asked for in other regions
+//! expiry      which slots have expired values
+//! flushes     what FLUSHDB and FLUSHALL have ended
 //! fills       holds and tokens
 //! stripe      the slots under one lock: every operation on their entries
 //! node        all stripes together: the `Store`
@@ -51,11 +54,14 @@ mod compare;
 mod cpu;
 mod events;
 mod eviction;
+mod expiry;
 mod feed;
 mod fills;
+mod flushes;
 mod graveyard;
 pub mod keyspace;
 mod knowledge;
+mod lacks;
 pub mod limits;
 mod memory;
 mod news;

@@ -6,9 +6,9 @@ use clock::{RegionId, Time};
 use node_protocol::slot::Slot;
 
 use crate::{
+    lacks::LackKey,
     limits::{LACK_BYTES_PER_POLL, LACK_VISITS_PER_POLL},
     node::Store,
-    stripe::LackKey,
 };
 
 /// The place of one link among the keys that a node lacks.
@@ -33,7 +33,7 @@ impl Asker {
         }
         for index in self.last.as_ref().map_or(0, |(slot, _)| store.stripe_of(*slot))..store.stripes() {
             let mut stripe = store.lock(index);
-            while let Some(key) = stripe.next_lack(self.last.as_ref()) {
+            while let Some(key) = stripe.lacks.next(self.last.as_ref()) {
                 if visits >= LACK_VISITS_PER_POLL || bytes >= LACK_BYTES_PER_POLL {
                     return asked;
                 }

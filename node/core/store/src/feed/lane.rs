@@ -123,7 +123,7 @@ impl Lane {
         if told == self.flushes {
             return;
         }
-        for (slots, flush) in stripe.flushes_since(told) {
+        for (slots, flush) in stripe.flushes.since(told) {
             let wanted = context.wanted(slots).into_iter().filter(|slots| context.takes_flush(slots, flush, seen));
             wanted.for_each(|slots| _ = emit(&FeedItem::Flush { slots, flush }));
         }

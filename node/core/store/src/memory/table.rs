@@ -69,8 +69,6 @@ pub(crate) struct SlotTable {
     /// Whether a record was dropped here for memory, and other nodes may still hold it, since consumers that follow
     /// this node in everything were last told to fetch the slot whole.
     pub(crate) has_early_drops: bool,
-    /// Whether the slot may hold values that a flush has ended.
-    pub(crate) is_unswept: bool,
 }
 
 impl SlotTable {
@@ -85,7 +83,6 @@ impl SlotTable {
             flushed: Time::ZERO,
             fills_dropped: Time::ZERO,
             has_early_drops: false,
-            is_unswept: false,
         }
     }
 

@@ -311,7 +311,7 @@ mod tests {
                     _ if time % 3 == 0 => State::Tombstone,
                     _ => VALUE,
                 };
-                let floor = stripe.floor_over(at.slot, &key, stamp).max(stripe.flush_stamp(at.slot, &key));
+                let floor = stripe.floor_over(at.slot, &key, stamp).max(stripe.flushes.stamp(at.slot, &key));
                 let absent = stripe.find(at, &key).is_none();
                 let outcome = stripe.apply(at, &Record { key: &key, stamp, state }, &Seen::new(), Time::ZERO).unwrap();
                 prop_assert_eq!(outcome == Outcome::Refused, absent && stamp <= floor);

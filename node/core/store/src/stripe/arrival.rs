@@ -34,7 +34,7 @@ impl<'a> Arrival<'a> {
             gone: held.gone,
             is_absent,
             has_foreign: has_third && held.latest.iter().any(|it| it.origin.region() != stripe.origin().region()),
-            is_overdue: stripe.is_overdue(slot, key, now),
+            is_overdue: stripe.lacks.is_overdue(slot, key, now),
         }
     }
 

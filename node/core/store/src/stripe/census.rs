@@ -22,7 +22,7 @@ impl Stripe {
     /// Returns the number of values in a slot.
     pub fn count_values(&self, slot: Slot) -> usize {
         let table = self.table(slot);
-        if table.is_unswept { self.keys_with_values(slot).count() } else { table.values as usize }
+        if self.flushes.is_unswept(slot) { self.keys_with_values(slot).count() } else { table.values as usize }
     }
 
     /// Returns whether a slot may have values of a database.

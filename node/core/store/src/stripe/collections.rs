@@ -251,7 +251,7 @@ impl Stripe {
         let removed_bytes = collection.members.removed_bytes();
         collection.members.touched = self.log_end();
         if self.table(slot).flushed > Time::ZERO {
-            collection.clear(self.flush_stamp(slot, key));
+            collection.clear(self.flushes.stamp(slot, key));
         }
         Open { collection, found, number, removed_bytes }
     }

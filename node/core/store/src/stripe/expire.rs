@@ -45,40 +45,6 @@ pub struct Swept {
     pub complete: bool,
 }
 
-/// The time at which a table is due if nothing in it expires.
-const NEVER: u64 = u64::MAX;
-
-/// When the tables are due, and the position at which the sweep continues.
-#[derive(Debug)]
-pub(super) struct SweepHand {
-    /// For each table: no entry expires before this, in milliseconds since the Unix epoch. In the tables themselves, each
-    /// look would wait for memory, and a round of an idle node would take milliseconds.
-    tables_due_ms: Box<[u64]>,
-    table: usize,
-    /// Where in that table, if the walk over it has begun.
-    bucket: Option<Bucket>,
-    /// The earliest expiry among the values that the walk has passed.
-    due_ms: u64,
-    /// When the previous round over all slots began, and when this one did, in milliseconds since the Unix epoch.
-    rounds_ms: [u64; 2],
-}
-
-impl SweepHand {
-    pub(super) fn new(tables: usize) -> Self {
-        Self { tables_due_ms: vec![NEVER; tables].into(), table: 0, bucket: None, due_ms: NEVER, rounds_ms: [0; 2] }
-    }
-
-    /// Notes that something in a table expires at this time.
-    #[inline]
-    pub(super) fn note_due(&mut self, table: usize, due_ms: u64) {
-        self.tables_due_ms[table] = self.tables_due_ms[table].min(due_ms);
-    }
-
-    pub(super) fn note_empty(&mut self, table: usize) {
-        self.tables_due_ms[table] = NEVER;
-    }
-}
-
 impl Stripe {
     /// Returns whether an expired value cannot have been extended any more, or the time to wait for an extension is
     /// over.
@@ -125,9 +91,7 @@ impl Stripe {
         let mut swept = Swept::default();
         let (now_ms, due) = (now.unix_ms(), &mut self.collections.due);
         due.now = now;
-        if self.census.volatile == 0 && self.sweep.bucket.is_none() {
-            due.are_expected = due.are_expected && self.sweep.tables_due_ms.iter().any(|due| *due != NEVER);
-        }
+        due.are_expected = due.are_expected && (self.census.volatile > 0 || !self.sweep.is_idle());
         if self.census.volatile == 0 && !due.are_expected {
             return Swept { complete: true, ..swept };
         }
@@ -136,33 +100,22 @@ impl Stripe {
             if swept.visited >= visits_max {
                 return swept;
             }
-            let due = self.sweep.tables_due_ms[self.sweep.table] < now_ms;
-            if due || self.sweep.bucket.is_some() {
-                self.sweep_slot(now, visits_max, &mut swept);
+            if let Some(from) = self.sweep.begin_walk(now_ms) {
+                self.sweep_slot(from, now, visits_max, &mut swept);
             }
-            if self.sweep.bucket.is_none() {
-                self.sweep.table += 1;
-                if self.sweep.table == self.tables.len() {
-                    (self.sweep.table, self.sweep.rounds_ms) = (0, [self.sweep.rounds_ms[1], now_ms]);
-                }
-            }
+            self.sweep.advance(now_ms);
         }
-        swept.complete = self.sweep.bucket.is_none();
+        swept.complete = !self.sweep.is_paused();
         swept
     }
 
-    fn sweep_slot(&mut self, now: Time, visits_max: usize, swept: &mut Swept) {
-        let (index, now_ms) = (self.sweep.table, now.unix_ms());
+    fn sweep_slot(&mut self, (index, from): (usize, Option<Bucket>), now: Time, visits_max: usize, swept: &mut Swept) {
         let Some(slot) = self.slots.at(index) else { return };
-        let from = self.sweep.bucket.unwrap_or_else(|| {
-            // A write during a pause of the walk lowers this time again.
-            self.sweep.note_empty(index);
-            self.tables[index].first_bucket()
-        });
-        let (heap, mut due_ms, mut ended) = (&self.heap, self.sweep.due_ms, Vec::new());
+        let (from, now_ms) = (from.unwrap_or_else(|| self.tables[index].first_bucket()), now.unix_ms());
+        let (heap, mut due_ms, mut ended) = (&self.heap, u64::MAX, Vec::new());
         // Values that stay, but that no reader gets any more.
         let (mut hidden, mut hashes) = (Vec::new(), Vec::new());
-        self.sweep.bucket = self.tables[index].walk(from, |handle| {
+        let until = self.tables[index].walk(from, |handle| {
             swept.visited += 1;
             let held = Entry::at(heap, handle);
             if let Some(fields) = held.field_expiries().filter(|_| held.kind() == Kind::Value) {
@@ -175,7 +128,7 @@ impl Stripe {
                 }
                 Some(expiry) => {
                     due_ms = due_ms.min(expiry.unix_ms());
-                    if expiry.has_passed(now_ms) && !expiry.has_passed(self.sweep.rounds_ms[0]) {
+                    if expiry.has_passed(now_ms) && !expiry.has_passed(self.sweep.previous_round_ms()) {
                         hidden.push(handle);
                     }
                 }
@@ -183,10 +136,7 @@ impl Stripe {
             }
             swept.visited < visits_max
         });
-        self.sweep.due_ms = if self.sweep.bucket.is_some() { due_ms } else { NEVER };
-        if self.sweep.bucket.is_none() {
-            self.sweep.note_due(index, due_ms);
-        }
+        self.sweep.end_walk(until, due_ms);
         hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
         swept.expired += ended.len() + hashes.len();
         self.collections.due.queued.extend(hashes);

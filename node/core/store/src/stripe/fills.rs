@@ -241,7 +241,7 @@ impl Stripe {
     /// Returns a time at or after the last write or delete of a key that is known here.
     pub(super) fn last_write(&self, at: Address, key: &[u8]) -> Time {
         let held = self.find(at, key).map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
-        held.max(self.floor(at.slot)).max(self.flush_stamp(at.slot, key)).time
+        held.max(self.floor(at.slot)).max(self.flushes.stamp(at.slot, key)).time
     }
 
     pub(super) fn has_written_value(&self, at: Address, key: &[u8], now: Time) -> bool {

@@ -14,7 +14,7 @@ impl Stripe {
     /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
     /// send one.
     pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
-        (!self.is_overdue(slot, key, now)).then(|| self.unsent_in(slot))
+        (!self.lacks.is_overdue(slot, key, now)).then(|| self.unsent_in(slot))
     }
 
     /// Returns whether an entry hides members that this region has written after all that is missing.
@@ -56,7 +56,7 @@ impl Stripe {
             return false;
         }
         let (key, newest) = (held.key().to_vec(), held.stamp());
-        let unsent = (!self.has_asked_all(slot, &key)).then(|| self.unsent_in(slot));
+        let unsent = (!self.lacks.has_asked_all(slot, &key)).then(|| self.unsent_in(slot));
         let mut open = self.open(slot, &key, Some(handle));
         if unsent.is_some_and(|unsent| open.collection.would_drop(unsent, open.collection.head.missing())) {
             // The end of its lack buries the entry again.

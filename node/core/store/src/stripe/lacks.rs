@@ -18,97 +18,16 @@
 //! set anew at the same time. The two cases differ in what the sender had seen: a node that knows the later stamp and
 //! still holds the earlier life shows that the stamp began none.
 
-use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration};
-
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
-    limits::{LACK_ATTEMPTS_MAX, LACK_BYTES_MAX, LACK_KEY_BYTES_MAX, LACK_RETRY},
+    lacks::{Due, LackKey},
     memory::{End, Entry, Handle, HeapFull},
     progress::Seen,
-    records::{Address, Change, Expiry, Kind, Part, Record, State, bit},
+    records::{Address, Change, Kind, Part, Record, State, bit},
 };
-
-/// How long the regions that were not asked for a key yet have it to themselves.
-const PRECEDENCE: Duration = Duration::from_secs(1);
-
-/// A key as it is stored, in the order of slots.
-pub(crate) type LackKey = (Slot, Box<[u8]>);
-
-/// The keys whose values a stripe lacks.
-#[derive(Debug, Default)]
-pub(crate) struct Lacks {
-    keys: BTreeMap<LackKey, Lack>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct Lack {
-    /// The life that is wanted.
-    life: Stamp,
-    /// The stamp of the part or marker that has named it.
-    part: Stamp,
-    /// The expiry that the part has set.
-    expiry: Option<Expiry>,
-    /// The regions that have precedence at the next attempt, with one bit for each id.
-    preferred: u64,
-    /// The bit of a region that has to be asked: that of `part`, or the sender of an answer that has found no room.
-    unasked: u64,
-    /// The regions that have sent a copy since the key was last noted, and have no more of it than this node.
-    exhausted: u64,
-    attempts: u8,
-    /// When the last attempt was made, or else the key was noted.
-    since: Time,
-}
-
-impl Lacks {
-    #[inline]
-    pub(crate) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
-    }
-
-    #[inline(always)]
-    pub(crate) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
-        !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
-    }
-
-    /// Lowers the times of all attempts to `limit` at most.
-    pub(super) fn lower(&mut self, limit: Time) {
-        self.keys.values_mut().for_each(|lack| lack.since = lack.since.min(limit));
-    }
-
-    fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&[u8], &Lack)> {
-        let of_slot = self.keys.range((slot, Box::default())..).take_while(move |((of, _), _)| *of == slot);
-        of_slot.map(|((_, key), lack)| (&**key, lack))
-    }
-
-    const fn bytes_of(key: &[u8]) -> usize {
-        key.len() + 2 * size_of::<(LackKey, Lack)>()
-    }
-}
-
-impl Lack {
-    /// Returns whether an attempt has to be answered or given up before a link that `began` at this time makes another.
-    /// One that was made before may have been lost with its connection.
-    fn is_pending(&self, began: Time, now: Time) -> bool {
-        self.attempts > 0 && began <= self.since && now < self.since.after(LACK_RETRY)
-    }
-
-    /// Makes an attempt, if it is the turn of this region.
-    fn ask(&mut self, region: RegionId, began: Time, now: Time) -> bool {
-        let (bit, was_lost) = (bit(region), self.attempts > 0 && self.since < began);
-        let due = if self.attempts == 0 { self.since } else { self.since.after(LACK_RETRY) };
-        if self.preferred & bit == 0 && !was_lost && now < due.after(PRECEDENCE) {
-            return false;
-        }
-        let is_new_round = self.attempts == 0 || self.preferred & bit == 0;
-        self.preferred = if is_new_round { !bit } else { self.preferred & !bit };
-        (self.attempts, self.since, self.unasked) = (self.attempts.saturating_add(1), now, self.unasked & !bit);
-        true
-    }
-}
 
 impl Stripe {
     /// Notes the key of a part that has arrived, if its value is wanted here and missing.
@@ -155,51 +74,22 @@ impl Stripe {
     }
 
     fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {
-        let Part { key, life, stamp: part, change: Change::Expiry(expiry) } = *part;
-        let bytes_max = self.knowledge.share_of(LACK_BYTES_MAX);
-        if key.len() > LACK_KEY_BYTES_MAX || self.lacks.bytes >= bytes_max || self.has_flushed(slot, key, life) {
-            return;
-        }
-        let known = self.lacks.keys.entry((slot, key.into())).or_insert_with(|| {
-            self.lacks.bytes += Lacks::bytes_of(key);
-            self.settings.lacking.fetch_add(1, Relaxed);
-            let writer = bit(part.origin.region());
-            Lack { life, part, expiry, preferred: writer, unasked: writer, exhausted: 0, attempts: 0, since: now }
-        });
-        known.exhausted = 0;
-        if (life, part) > (known.life, known.part) {
-            (known.life, known.part, known.expiry) = (life, part, expiry);
+        if !self.has_flushed(slot, part.key, part.life) {
+            self.lacks.add(slot, part, now);
         }
     }
 
     /// Stops asking for the key of a record that has arrived, if it is the wanted life or a later one.
     pub(crate) fn note_answer(&mut self, slot: Slot, record: &Record<'_>) {
-        let lack = self.lacks.keys.get(&(slot, record.key.into()));
-        if record.state != State::Evicted && lack.is_some_and(|lack| lack.life <= record.stamp) {
+        let is_wanted = self.lacks.wanted(slot, record.key).is_some_and(|life| life <= record.stamp);
+        if record.state != State::Evicted && is_wanted {
             self.end_lack(slot, record.key);
         }
     }
 
-    /// Notes that the answer of a region has found no room. That region is asked next, however often others were.
-    pub(crate) fn ask_again(&mut self, slot: Slot, key: &[u8], region: RegionId) {
-        if let Some(lack) = (!self.lacks.is_empty()).then(|| self.lacks.keys.get_mut(&(slot, key.into()))).flatten() {
-            (lack.preferred, lack.unasked) = (bit(region), bit(region));
-        }
-    }
-
-    /// Notes that a region has no more of a remainder than this node. If it gets more, it sends that to all.
-    pub(super) fn note_exhausted(&mut self, slot: Slot, key: &[u8], region: RegionId) {
-        let Some(lack) = self.lacks.keys.get_mut(&(slot, key.into())) else { return };
-        lack.exhausted |= bit(region);
-        if self.settings.peers() & !lack.exhausted == 0 {
-            self.end_lack(slot, key);
-        }
-    }
-
+    /// Stops asking for a key. Its marker may be forgotten again.
     pub(super) fn end_lack(&mut self, slot: Slot, key: &[u8]) {
-        if !self.lacks.is_empty() && self.lacks.keys.remove(&(slot, key.into())).is_some() {
-            self.lacks.bytes -= Lacks::bytes_of(key);
-            self.settings.lacking.fetch_sub(1, Relaxed);
+        if self.lacks.remove(slot, key) {
             let at = self.address(slot, key);
             let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
             if let Some(stamp) = held.filter(|held| held.kind() != Kind::Value).map(Entry::newest) {
@@ -214,22 +104,6 @@ impl Stripe {
         self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.knowledge.may_stamp(slot)
     }
 
-    /// Returns whether every region has had its time to answer for a key.
-    pub(super) fn is_overdue(&self, slot: Slot, key: &[u8], now: Time) -> bool {
-        let lack = self.lacks.keys.get(&(slot, key.into()));
-        lack.is_some_and(|lack| self.is_full_round(lack.attempts) || now > lack.since.after(2 * LACK_RETRY))
-    }
-
-    /// Returns whether each region has had a turn to be asked for a key.
-    pub(super) fn has_asked_all(&self, slot: Slot, key: &[u8]) -> bool {
-        self.lacks.keys.get(&(slot, key.into())).is_some_and(|lack| self.is_full_round(lack.attempts))
-    }
-
-    /// Returns whether so many attempts have given each region a turn.
-    fn is_full_round(&self, attempts: u8) -> bool {
-        u32::from(attempts) > self.settings.peers().count_ones()
-    }
-
     /// Returns whether other regions are being asked for a key.
     pub fn is_asking(&self, slot: Slot, key: &[u8]) -> bool {
         self.lacks.contains(slot, key)
@@ -237,50 +111,36 @@ impl Stripe {
 
     /// Stops asking for the keys of a slot.
     pub(super) fn clear_lacks(&mut self, slot: Slot) {
-        let keys: Vec<Box<[u8]>> = self.lacks.of_slot(slot).map(|(key, _)| key.into()).collect();
+        let keys: Vec<Box<[u8]>> = self.lacks.parts(slot).map(|part| part.key.into()).collect();
         keys.iter().for_each(|key| self.end_lack(slot, key));
     }
 
     /// Returns the parts that have made this node ask for the absent keys of a slot. One with the stamp of its life
     /// stands for a marker.
     pub(crate) fn lacking_parts(&self, slot: Slot) -> impl Iterator<Item = Part<'_>> {
-        let is_absent = move |(key, _): &(&[u8], &Lack)| self.find(self.address(slot, key), key).is_none();
-        let absent = self.lacks.of_slot(slot).filter(is_absent);
-        absent.map(|(key, lack)| Part { key, life: lack.life, stamp: lack.part, change: Change::Expiry(lack.expiry) })
+        self.lacks.parts(slot).filter(move |part| self.find(self.address(slot, part.key), part.key).is_none())
     }
 
     /// Returns the slots of the keys that are lacking, unless this node has evicted something itself.
     pub fn lacking_slots(&self) -> impl Iterator<Item = Slot> {
-        self.lacks.keys.keys().map(|(slot, _)| *slot).take_while(|_| self.counters.evicted == 0)
-    }
-
-    pub(crate) fn next_lack(&self, after: Option<&LackKey>) -> Option<LackKey> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.lacks.keys.range((start, Bound::Unbounded)).next().map(|(key, _)| key.clone())
+        self.lacks.slots().take_while(|_| self.counters.evicted == 0)
     }
 
     /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
     pub(crate) fn ask(&mut self, key @ (slot, name): &LackKey, region: RegionId, began: Time, now: Time) -> bool {
         let at = self.address(*slot, name);
         self.find(at, name).into_iter().for_each(|handle| _ = self.stop_hiding(*slot, handle));
-        let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
-        let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
-        if self.is_full_round(attempts) {
+        let Some(Due { life, part, is_spent }) = self.lacks.due(key, began, now) else { return false };
+        if self.lacks.has_asked_all(*slot, name) {
             // Beside a dead region, the frontier would never end the wait.
             self.find(at, name).into_iter().for_each(|handle| _ = self.stop_waiting(*slot, handle));
         }
         let held = self.find(at, name).map(|handle| Entry::at(&self.heap, handle));
-        // The region that has written the key is asked in any case, however long it is cut off.
-        let awaited = unasked & self.settings.peers();
-        let is_spent = attempts >= LACK_ATTEMPTS_MAX;
-        if is_spent && awaited == 0 || !self.is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
+        if is_spent || !self.is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
             self.end_lack(*slot, name);
             return false;
         }
-        if is_spent && awaited != bit(region) {
-            return false;
-        }
-        self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, began, now))
+        self.lacks.ask(key, region, began, now)
     }
 
     /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.

@@ -58,7 +58,7 @@ impl Stripe {
         if collection.head.is_lacking()
             && self.fetches(key, now)
             && !collection
-                .awaits_more(content, self.knowledge.awaited_after(at.slot, self.is_overdue(at.slot, key, now)))
+                .awaits_more(content, self.knowledge.awaited_after(at.slot, self.lacks.is_overdue(at.slot, key, now)))
             && collection.join_remainder(content, self.settings.frontier())
         {
             (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
@@ -82,8 +82,8 @@ impl Stripe {
             let is_all =
                 is_level && content.is_whole() && !merged.is_copying && !merged.wants_copy && !before.was_lacking;
             self.leave_open(open);
-            if let Some(region) = arrival.sender.region.filter(|_| is_all) {
-                self.note_exhausted(at.slot, key, region);
+            if is_all && arrival.sender.region.is_some_and(|region| self.lacks.note_exhausted(at.slot, key, region)) {
+                self.end_lack(at.slot, key);
             }
             return Ok(Outcome::Stale);
         }

@@ -62,13 +62,10 @@ pub use self::{
     values::{Found, Present},
     walk::ScanPosition,
 };
-use self::{
-    drains::Reads, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, vacancies::Vacancies,
-};
+use self::{drains::Reads, resend::Resends, shelf::Shelf, vacancies::Vacancies};
 pub(super) use self::{
     events::Glance,
     expire::LATE_EXTENSION_MAX,
-    lacks::LackKey,
     restamp::horizon,
     walk::{News, Stretch},
     whole::{Kept, Whole, WholeEnd},
@@ -78,9 +75,13 @@ use super::{
     cpu::Apart,
     events::Events,
     eviction::{Access, Evictor, Order, PastUse, access},
+    expiry::Sweep,
     fills::Fills,
+    flushes::Flushes,
     graveyard::Graveyard,
     knowledge::Knowledge,
+    lacks::Lacks,
+    limits::LACK_BYTES_MAX,
     memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, SlotTable, entry},
     progress::SeenTable,
     records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
@@ -163,7 +164,7 @@ pub struct Stripe {
     ledger: Arc<Ledger>,
     hasher: FixedState,
     /// Where the sweep for expired values continues.
-    sweep: SweepHand,
+    sweep: Sweep,
     table_bytes: usize,
     published_bytes: usize,
     published_tombstone_bytes: usize,
@@ -174,10 +175,13 @@ pub struct Stripe {
 impl Stripe {
     pub(super) fn new(slots: SlotRange, hlc: Hlc, log_records: usize, shared: Shared) -> Self {
         let Shared { hasher, settings, ledger, order, listening, events, waiters } = shared;
+        let knowledge = Knowledge::new(slots.clone(), hlc, settings.clone());
         Self {
             tables: slots.iter().map(|_| SlotTable::new()).collect(),
             heap: Heap::new(),
-            knowledge: Knowledge::new(slots.clone(), hlc, settings.clone()),
+            lacks: Lacks::new(knowledge.share_of(LACK_BYTES_MAX), settings.clone()),
+            flushes: Flushes::new(slots.clone(), settings.clone()),
+            knowledge,
             log: Log::new(log_records),
             collided: Stamp::ZERO,
             graveyard: Graveyard::default(),
@@ -195,13 +199,11 @@ impl Stripe {
             vacancies: Vacancies::default(),
             waiters,
             fills: Fills::default(),
-            flushes: Flushes::default(),
-            lacks: Lacks::default(),
             resends: Resends::default(),
             prefixes: Arc::default(),
             ledger,
             hasher,
-            sweep: SweepHand::new(slots.count()),
+            sweep: Sweep::new(slots.count()),
             writer: 0,
             has_news: false,
             has_own_news: false,
@@ -583,7 +585,7 @@ impl Stripe {
 
     /// Removes all entries of all slots for good, without reading any of them.
     pub(super) fn empty(&mut self) {
-        (0..self.tables.len()).for_each(|index| self.set_unswept(index, false));
+        self.flushes.end_sweep();
         if self.table_bytes == 0 && self.heap.used_bytes() == 0 {
             return;
         }

@@ -67,13 +67,14 @@ impl Stripe {
     /// it from the map.
     pub fn clear_slot(&mut self, slot: Slot) {
         self.remove_all(slot);
-        self.clear_flushes(slot);
+        self.flushes.clear(slot);
         self.clear_lacks(slot);
         self.resends.clear(slot);
         self.knowledge.clear(slot);
         self.fills.tokens.void_slot(slot);
         let table = self.table_mut(slot);
-        (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
+        table.floor = Stamp::ZERO;
+        (table.newest, table.flushed, table.fills_dropped) = (Time::ZERO, Time::ZERO, Time::ZERO);
         self.publish();
     }
 

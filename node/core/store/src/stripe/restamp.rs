@@ -121,6 +121,13 @@ impl Stripe {
         }
     }
 
+    /// Gives the flushes beyond `horizon` the stamp that `lowered` returns. Call it when nothing waits for the sweep.
+    fn lower_flushes(&mut self, horizon: Time, lowered: impl Fn(Stamp) -> Stamp) {
+        for (slot, table) in self.slots.iter().zip(&mut self.tables).filter(|(_, table)| table.flushed > horizon) {
+            table.flushed = self.flushes.lower(slot, horizon, &lowered);
+        }
+    }
+
     /// Gives new stamps to the entries of these slots that lie in the future, in the order of the old ones.
     fn restamp_entries(&mut self, slots: &[Slot], limit: Time, horizon: Time) {
         let of = |slot: Slot| self.entries_ahead(slot, horizon).map(move |(stamp, handle)| (stamp, slot, handle));

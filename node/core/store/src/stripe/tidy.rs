@@ -143,7 +143,7 @@ impl Stripe {
 
     /// Returns whether a flush has ended a part of an entry's collection, which it still has.
     pub(super) fn is_partly_flushed(&self, slot: Slot, entry: Entry<'_>) -> bool {
-        let flushed = || self.flush_stamp(slot, entry.key());
+        let flushed = || self.flushes.stamp(slot, entry.key());
         self.stored(entry).is_some_and(|stored| stored.head().cleared < flushed() && flushed() < entry.stamp())
     }
 

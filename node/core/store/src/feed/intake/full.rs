@@ -29,7 +29,7 @@ impl Intake {
     pub(super) fn pass_over(&mut self, stripe: &mut Stripe, at: Address, key: &[u8]) {
         self.note_kept(at.slot, key);
         self.whole.entry(at.slot).and_modify(|whole| whole.is_incomplete = true);
-        self.region.into_iter().for_each(|region| stripe.ask_again(at.slot, key, region));
+        self.region.into_iter().for_each(|region| stripe.lacks.ask_again(at.slot, key, region));
         if !stripe.settings.is_sabotaged(Sabotage::SkipsAdditions) {
             self.behind.insert(at.slot);
         }
