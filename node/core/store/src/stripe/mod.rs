@@ -85,7 +85,7 @@ use super::{
     memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, SlotTable, entry},
     progress::SeenTable,
     records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
-    settings::Settings,
+    settings::{Footprint, Settings},
     tracking::{Listening, Readers},
     waiters::Waiters,
 };
@@ -166,10 +166,7 @@ pub struct Stripe {
     /// Where the sweep for expired values continues.
     sweep: Sweep,
     table_bytes: usize,
-    published_bytes: usize,
-    published_tombstone_bytes: usize,
-    published_removal_bytes: usize,
-    published_hidden_bytes: usize,
+    published: Footprint,
 }
 
 impl Stripe {
@@ -211,10 +208,7 @@ impl Stripe {
             appended: Arc::default(),
             joint: Joint::Off,
             table_bytes: 0,
-            published_bytes: 0,
-            published_tombstone_bytes: 0,
-            published_removal_bytes: 0,
-            published_hidden_bytes: 0,
+            published: Footprint::default(),
             slots,
         }
     }
@@ -645,23 +639,7 @@ impl Stripe {
     pub(super) fn publish(&mut self) {
         let (used, removals) = (self.used_bytes(), self.collections.removed_bytes);
         let tombstones = self.graveyard.bytes() + removals + self.knowledge.trace_bytes();
-        if used != self.published_bytes {
-            self.settings.used_bytes.fetch_add(used.wrapping_sub(self.published_bytes), Relaxed);
-            self.published_bytes = used;
-        }
         let hidden = self.collections.hidden_bytes;
-        if hidden != self.published_hidden_bytes {
-            self.settings.hidden_bytes.fetch_add(hidden.wrapping_sub(self.published_hidden_bytes), Relaxed);
-            self.published_hidden_bytes = hidden;
-        }
-        if tombstones != self.published_tombstone_bytes {
-            let change = tombstones.wrapping_sub(self.published_tombstone_bytes);
-            self.settings.tombstone_bytes.fetch_add(change, Relaxed);
-            self.published_tombstone_bytes = tombstones;
-            if removals != self.published_removal_bytes {
-                self.settings.removal_bytes.fetch_add(removals.wrapping_sub(self.published_removal_bytes), Relaxed);
-                self.published_removal_bytes = removals;
-            }
-        }
+        self.settings.publish(&mut self.published, Footprint { used, hidden, tombstones, removals });
     }
 }

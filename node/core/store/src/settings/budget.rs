@@ -1,0 +1,123 @@
+//! The memory that all stripes use, and how the budget for tombstones is divided.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use super::Settings;
+use crate::limits::{
+    BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SPARED_BUDGET_SHARES, TRACE_BYTES_MIN,
+};
+
+/// The part of one stripe in the totals, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Footprint {
+    pub(crate) used: usize,
+    pub(crate) hidden: usize,
+    pub(crate) tombstones: usize,
+    pub(crate) removals: usize,
+}
+
+impl Settings {
+    /// Replaces what a stripe has `published`. Only totals that change are written, since all cores share them.
+    #[inline]
+    pub(crate) fn publish(&self, published: &mut Footprint, present: Footprint) {
+        let update = |total: &AtomicUsize, published: &mut usize, present: usize| {
+            if present != *published {
+                total.fetch_add(present.wrapping_sub(*published), Relaxed);
+                *published = present;
+            }
+        };
+        update(&self.used_bytes, &mut published.used, present.used);
+        update(&self.hidden_bytes, &mut published.hidden, present.hidden);
+        if present.tombstones != published.tombstones {
+            update(&self.tombstone_bytes, &mut published.tombstones, present.tombstones);
+            update(&self.removal_bytes, &mut published.removals, present.removals);
+        }
+    }
+
+    /// Returns the bytes that entries, tables and tombstones use.
+    #[inline]
+    pub fn used_bytes(&self) -> usize {
+        self.used_bytes.load(Relaxed)
+    }
+
+    /// Returns the used bytes that count against the memory limit.
+    pub(crate) fn limited_bytes(&self) -> usize {
+        self.used_bytes().saturating_sub(self.tombstone_bytes().min(self.free_tombstone_bytes.load(Relaxed)))
+    }
+
+    /// Returns the bytes that tombstones, markers, removed members and traces use.
+    pub fn tombstone_bytes(&self) -> usize {
+        self.tombstone_bytes.load(Relaxed)
+    }
+
+    /// Returns how many bytes tombstones and markers may use before the oldest are forgotten early.
+    pub fn tombstone_budget(&self) -> usize {
+        self.tombstone_budget.load(Relaxed)
+    }
+
+    /// Sets the budget for tombstones and markers, in bytes.
+    pub fn set_tombstone_budget(&self, bytes: usize) {
+        self.tombstone_budget.store(bytes, Relaxed);
+    }
+
+    /// Lets tombstones and markers take this many bytes beside the memory limit. Their number follows the rate of
+    /// evictions, so they would take the room of a small cache's values.
+    pub fn set_free_tombstone_bytes(&self, bytes: usize) {
+        self.free_tombstone_bytes.store(bytes, Relaxed);
+    }
+
+    /// Returns the budget that applies: at most half of the memory limit, unless that is tiny.
+    pub fn tombstone_bytes_max(&self) -> usize {
+        self.tombstone_budget().min((self.max_memory().wrapping_sub(1) / 2).max(LIMITED_TOMBSTONE_BYTES_MIN))
+    }
+
+    /// Returns whether the oldest tombstones and markers have to be forgotten early.
+    pub(crate) fn has_too_many_graves(&self) -> bool {
+        let (all, most) = (self.tombstone_bytes(), self.tombstone_bytes_max());
+        let others = || self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
+        all > most && all.saturating_sub(others()) > most / BUDGET_SHARES
+    }
+
+    /// Returns whether the oldest removed members have to be forgotten early, and whether even recent ones have to.
+    pub(crate) fn has_too_many_removals(&self) -> (bool, bool) {
+        let (removals, most) = (self.removal_bytes.load(Relaxed), self.tombstone_bytes_max());
+        (self.tombstone_bytes() > most && removals > most / BUDGET_SHARES, removals > most)
+    }
+
+    /// Returns how many bytes hidden collections take beside their entries.
+    pub(crate) fn hidden_bytes(&self) -> usize {
+        self.hidden_bytes.load(Relaxed)
+    }
+
+    /// Returns how many they may take.
+    pub(crate) fn hidden_bytes_max(&self) -> usize {
+        self.tombstone_bytes_max().min(self.max_memory().wrapping_sub(1) / 2) / HIDDEN_BUDGET_SHARES
+    }
+
+    /// Returns how many of those are free; `None` if they take more.
+    pub(crate) fn hidden_room(&self) -> Option<usize> {
+        self.hidden_bytes_max().checked_sub(self.hidden_bytes())
+    }
+
+    /// Returns how many bytes traces may use.
+    pub(crate) fn trace_bytes_max(&self) -> usize {
+        let least = TRACE_BYTES_MIN.min(self.max_memory().wrapping_sub(1) / 4);
+        self.trace_share().max(least)
+    }
+
+    /// Returns the part of the budget that is reserved neither for tombstones nor for removed members.
+    fn trace_share(&self) -> usize {
+        self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2)
+    }
+
+    /// Returns how many bytes spared entries may use in any case.
+    pub(crate) fn spared_bytes_min(&self) -> usize {
+        self.tombstone_bytes_max() / SPARED_BUDGET_SHARES
+    }
+
+    /// Returns how many they may use now: the share of traces, as far as those and removed members leave it.
+    pub(crate) fn spared_bytes_max(&self) -> usize {
+        let others = self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
+        self.trace_share().saturating_sub(others).max(self.spared_bytes_min())
+    }
+}

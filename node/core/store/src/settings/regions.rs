@@ -1,0 +1,98 @@
+//! The other regions, and how far all of them have come.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use clock::Time;
+
+use super::Settings;
+
+impl Settings {
+    /// Returns the other regions, with one bit for each id.
+    pub(crate) fn peers(&self) -> u64 {
+        self.peers.load(Relaxed)
+    }
+
+    /// Sets the other regions, with one bit for each id.
+    pub(crate) fn set_peers(&self, peers: u64) {
+        self.peers.store(peers, Relaxed);
+        self.has_known_peers.fetch_or(peers != 0, Relaxed);
+    }
+
+    /// Returns whether there are other regions, which may extend a value that has just expired here.
+    pub fn has_peers(&self) -> bool {
+        self.peers() != 0
+    }
+
+    /// Returns whether the store has had another region at any time since its start.
+    pub fn has_known_peers(&self) -> bool {
+        self.has_known_peers.load(Relaxed)
+    }
+
+    /// Returns the regions that were ever removed, with one bit for each id.
+    pub(crate) fn former_peers(&self) -> u64 {
+        self.former_peers.load(Relaxed)
+    }
+
+    /// Returns whether a region is removed. The frontier does not wait for it, but it may return.
+    pub(crate) fn has_absent_peers(&self) -> bool {
+        self.former_peers() & !self.peers() != 0
+    }
+
+    /// Returns a time up to which the region that was removed last has seen everything; zero if none is known.
+    pub(crate) fn absent_since(&self) -> Time {
+        Time::from_ntp64(self.absent_since.load(Relaxed))
+    }
+
+    /// Returns the time up to which every region is known to have seen every origin.
+    pub fn frontier(&self) -> Time {
+        Time::from_ntp64(self.frontier.load(Relaxed))
+    }
+
+    /// Advances the frontier. It never goes back.
+    pub(crate) fn advance_frontier(&self, frontier: Time) {
+        let limited = frontier.ntp64().min(self.frontier_limit.load(Relaxed));
+        self.frontier.fetch_max(limited, Relaxed);
+    }
+
+    /// Takes over the frontier of the primary that this node follows. It may go back, since another primary has other
+    /// information.
+    pub fn set_frontier(&self, frontier: Time) {
+        self.frontier.store(frontier.ntp64(), Relaxed);
+    }
+
+    /// Sets how far the replicas of this node have followed. The frontier does not pass this time, so that nothing is
+    /// forgotten that a replica still has to receive. [`Time::MAX`] if there are no replicas.
+    pub fn set_frontier_limit(&self, limit: Time) {
+        self.frontier_limit.store(limit.ntp64(), Relaxed);
+    }
+
+    /// Returns the time up to which every record that any region has is known to have arrived here.
+    pub(crate) fn exchanged(&self) -> Time {
+        Time::from_ntp64(self.exchanged.load(Relaxed))
+    }
+
+    /// Raises that time, after a [round](crate::progress::incarnations) of reports.
+    pub(crate) fn raise_exchanged(&self, time: Time) {
+        self.exchanged.fetch_max(time.ntp64(), Relaxed);
+    }
+
+    /// Lowers that time to `limit` at most.
+    pub(crate) fn lower_exchanged(&self, limit: Time) {
+        self.exchanged.fetch_min(limit.ntp64(), Relaxed);
+    }
+
+    /// Returns a time after which no write was passed over for lack of room, here or by the primary of this replica.
+    pub(crate) fn full_until(&self) -> Time {
+        Time::from_ntp64(self.full_until.load(Relaxed))
+    }
+
+    /// Notes that a write of this time has arrived while memory was full.
+    pub(crate) fn note_full(&self, write: Time) {
+        self.full_until.fetch_max(write.ntp64(), Relaxed);
+    }
+
+    /// Lowers [`full_until`](Self::full_until) to `limit` at most, after a clock has been ahead.
+    pub(crate) fn lower_full_until(&self, limit: Time) {
+        self.full_until.fetch_min(limit.ntp64(), Relaxed);
+    }
+}
