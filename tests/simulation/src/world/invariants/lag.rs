@@ -112,6 +112,8 @@ impl World {
         let index = self.lacks(to, written)?;
         let (process, inbound) = (&self.regions[to].processes[index], self.inbound[to][index].as_ref()?);
         let (now, id) = (process.clock.at(self.now), self.regions[from].make.id);
+        // A node reports no lag for a region until the map that adds it has arrived.
+        inbound.peers.iter().find(|peer| peer.id == id)?;
         let seen = process.store.lock(process.store.stripe_of(written.address.slot)).seen().of(written.address.slot);
         let latest = seen.iter().filter(|(origin, _)| origin.region() == id).max_by_key(|(_, time)| *time);
         let is_indirect = |(origin, time)| time > inbound.vouched.get(&origin).copied().unwrap_or(Time::ZERO);
