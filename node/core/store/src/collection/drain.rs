@@ -9,7 +9,7 @@ use std::mem;
 use clock::{Stamp, Time};
 
 use super::{
-    Collection, Content, Stored,
+    Collection, Stored,
     head::{Stamps, just_before, just_under},
     leaf::{self, Leaf, Member},
     members::Members,
@@ -46,16 +46,6 @@ impl Collection {
         let cleared = self.cleared_by_drain(stamp, arrived);
         let (removals, count) = self.removals(stamp, cleared, false, usize::MAX);
         self.end_drain(stamp, cleared, Leaf(&removals), count);
-    }
-
-    /// Makes the members of a piece what an older region gets of them.
-    ///
-    /// Agreement: a new primary drains a sum before a link has told it of that region.
-    pub(crate) fn end_taken(&mut self, piece: &Content<'_>) {
-        for sent in piece.leaf.members().filter(|sent| !sent.tally.is_empty()) {
-            let written = Tally::of(self.members.view().member(&sent.name)).without_taken(self.members.shape);
-            written.iter().for_each(|written| _ = self.members.set(written.member(&sent.name)));
-        }
     }
 
     /// As [`drain`](Self::drain), and returns the members. Does nothing if more than `members_max` are later.

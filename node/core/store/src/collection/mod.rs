@@ -37,6 +37,7 @@
 //! remainder writes to a collection that was dropped here
 //! staged    a copy that readers get at once
 //! removals  what a full node takes of a piece
+//! older     what a node before 0.4.0 gets of one
 //! ```
 
 mod adopt;
@@ -50,6 +51,7 @@ mod leaf;
 mod members;
 mod merge;
 mod name;
+mod older;
 mod order;
 mod page;
 mod patches;

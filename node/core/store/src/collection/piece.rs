@@ -95,6 +95,12 @@ impl<'a> Piece<'a> {
     }
 
     pub(crate) fn content(&self) -> Option<Content<'a>> {
+        self.read(|_| {})
+    }
+
+    /// Returns the content. `before_head` gets the bytes that precede the head.
+    #[inline(always)]
+    pub(super) fn read(&self, before_head: impl FnOnce(&[u8])) -> Option<Content<'a>> {
         let bytes = &mut Reader(self.bytes);
         let shape = Shape::from_number(bytes.byte()?)?;
         let number = bytes.byte()?;
@@ -110,6 +116,7 @@ impl<'a> Piece<'a> {
         let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
         let (ends_only_seen, leaf) = (number & ENDS_ONLY_SEEN != 0, Leaf::default());
         let mut content = Content { shape, extent, ends_only_seen, arrived, regions, head: Head::EMPTY, leaf };
+        before_head(self.bytes.get(..self.bytes.len() - bytes.0.len())?);
         content.head.read_sent(bytes, self.stamp)?;
         content.leaf = Leaf(bytes.0);
         if shape.is_patched() || content.head.base == Stamp::ZERO { Some(content) } else { None }
@@ -320,8 +327,6 @@ pub(crate) struct Cut<'a> {
     pub(crate) is_lost: &'a dyn Fn(Stamp) -> bool,
     /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
     pub(crate) knows_forgotten: bool,
-    /// Whether the consumer knows [remainders](super::remainder), kept expiries and taken shares.
-    pub(crate) is_current: bool,
     /// Whether the consumer belongs to this region, and so may have to send what this node owes to the others.
     pub(crate) is_local: bool,
     /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
@@ -377,7 +382,7 @@ impl Cut<'_> {
             put_number(out, self.regions);
         }
         let has_creation = is_copy && taken.next.is_none() || is_creation && !is_all;
-        if is_copy && self.is_current && stored.large.is_none() && head.is_sent_as_stored() {
+        if is_copy && stored.large.is_none() && head.is_sent_as_stored() {
             out.extend_from_slice(stored.head_bytes());
         } else {
             self.sent_head(head, is_all, has_creation).write(out, stored.greatest);
@@ -427,10 +432,6 @@ impl Cut<'_> {
         if is_remainder {
             sent.dropped = head.dropped;
         }
-        if !self.is_current {
-            (sent.expiry_stamp, sent.kept) = (sent.expiry_since(), None);
-            sent.end_dropped();
-        }
         sent
     }
 
@@ -442,7 +443,7 @@ impl Cut<'_> {
     }
 
     fn take<'s>(&self, stored: Stored<'s>, head: &Head, wanted: &Wanted) -> Taken<'s> {
-        if matches!(wanted, Wanted::Whole) && self.is_whole && self.is_current && stored.large.is_none() {
+        if matches!(wanted, Wanted::Whole) && self.is_whole && stored.large.is_none() {
             let (leaf, live) = (stored.leaf().0, stored.view().len());
             let all = live + stored.removed();
             return Taken { leaf: if all > 0 { leaf.into() } else { Cow::default() }, live, all, next: None };
@@ -451,11 +452,7 @@ impl Cut<'_> {
         let take = |members: Unpacking<'_>| {
             let is_wanted = |member: &Member<'_>| (looks += 1, wanted.has_any(*member)).1;
             for member in members.filter(is_wanted).filter(|member| self.is_whole || !self.is_fragment(head, *member)) {
-                let is_for_older = !self.is_current && !member.tally.is_empty();
-                match is_for_older.then(|| Tally::of(Some(member)).without_taken(stored.shape())).flatten() {
-                    Some(written) => leaf::append(&mut leaf, &written.member(&member.name)),
-                    None => leaf::append(&mut leaf, &member),
-                }
+                leaf::append(&mut leaf, &member);
                 (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
             }
             taken.all < PIECE_MEMBERS && leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS

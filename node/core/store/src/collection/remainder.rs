@@ -363,12 +363,4 @@ impl Head {
     pub(super) fn hide_remainder(&mut self) {
         self.lost = self.lost.max(std::mem::take(&mut self.dropped));
     }
-
-    /// Ends what a remainder leaves out, for a node that knows no remainders.
-    pub(super) fn end_dropped(&mut self) {
-        if self.dropped > Time::ZERO {
-            (self.cleared, self.is_anew) = (self.cleared.max(Stamp::last_at(self.dropped)), true);
-            self.serve_after(Time::ZERO);
-        }
-    }
 }

@@ -48,7 +48,6 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             regions: u64::MAX,
             is_lost: &|_| true,
             knows_forgotten: false,
-            is_current: true,
             is_local: false,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,

@@ -40,7 +40,7 @@ impl Context<'_> {
             let record = Record { key: entry.key(), stamp: entry.stamp(), state };
             let is_sent = has_life && rule.reach != Reach::Nothing;
             let mut bytes = if is_sent { emit(&FeedItem::Record { slot, record }) } else { 0 };
-            if let Some(part) = entry.part().filter(|_| news.part && self.takes_parts() && rule.shares_parts()) {
+            if let Some(part) = entry.part().filter(|_| news.part && rule.shares_parts()) {
                 bytes += emit(&FeedItem::Part { slot, part });
             }
             return bytes;
@@ -150,7 +150,7 @@ impl Context<'_> {
     ) -> usize {
         // A copy of this node accepts the records in any case.
         let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
-        if is_copy || self.vocabulary < Vocabulary::Collections {
+        if is_copy {
             return 0;
         }
         emit(&FeedItem::SlotSeen { slot, seen: stripe.knowledge.seen_in_full(slot, self.matrix) })
@@ -189,6 +189,6 @@ impl Context<'_> {
     /// Returns whether the consumer is another region that gets this fill or bid. Neither is ever relayed.
     fn ships(&self, stripe: &Stripe, key: &[u8], stamp: Stamp) -> bool {
         let is_shared = |region| stripe.prefixes.rule(key).shares_fills_with(region);
-        self.takes_parts() && stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
+        stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
     }
 }

@@ -22,7 +22,8 @@
 //! an origin that no record uses.
 //!
 //! ```text
-//! vocabulary lists the items, and which of them a consumer understands
+//! vocabulary lists the items
+//! older      translates them for a consumer of an older version
 //! start      finds out what a new consumer lacks
 //! poll       walks over the stripes
 //! lane       keeps the place in one stripe, and the slots that wait for a scan
@@ -46,6 +47,7 @@ mod context;
 pub(super) mod intake;
 mod items;
 mod lane;
+mod older;
 mod owned;
 mod pieces;
 mod poll;
@@ -68,11 +70,7 @@ use clock::{Incarnation, Origin, RegionId, Time};
 use node_protocol::slot::SlotSet;
 
 use self::{lane::Lane, spans::Spans, watermarks::Cover};
-pub use self::{
-    owned::OwnedItem,
-    poll::Polled,
-    vocabulary::{FeedItem, Vocabulary},
-};
+pub use self::{older::Vocabulary, owned::OwnedItem, poll::Polled, vocabulary::FeedItem};
 use super::{
     node::Store,
     progress::{Seen, SeenTable},

@@ -234,7 +234,6 @@ impl Context<'_> {
             knows_forgotten: job.standing == Standing::Abreast
                 && head.lost <= stripe.knowledge.floor_parts(slot).lost(),
             is_local: self.other_region().is_none(),
-            is_current: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.knowledge.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };

@@ -131,17 +131,19 @@ impl Feed {
         locking: Locking,
         emit: &mut dyn FnMut(&FeedItem<'_>) -> usize,
     ) -> bool {
+        let vocabulary = self.vocabulary;
+        let emit: &mut dyn FnMut(&FeedItem<'_>) -> usize =
+            if vocabulary == Vocabulary::All { emit } else { &mut move |item| vocabulary.translate(item, emit) };
         self.has_begun = true;
         // Slots leave before the limit rises again, so it is read before them.
         self.promise_limit = store.settings().succession.limit(now);
         let (matrix, owned_changes) = (store.matrix(), store.owned_changes.load(Relaxed));
         let checksum = store.settings().prefixes_checksum();
-        if self.vocabulary >= Vocabulary::Parts && self.prefixes != checksum {
+        if self.prefixes != checksum {
             self.prefixes = checksum;
             emit(&FeedItem::Prefixes { checksum });
         }
-        let owed =
-            (self.scope == Scope::Everything && self.vocabulary >= Vocabulary::Collections).then(|| store.owed());
+        let owed = (self.scope == Scope::Everything).then(|| store.owed());
         if let Some(owed) = owed.as_ref().filter(|owed| !self.owed.has_all(owed)) {
             Arc::make_mut(&mut self.owed).add(owed);
             emit(&FeedItem::Owed { slots: self.owed.clone() });
@@ -155,15 +157,15 @@ impl Feed {
             covers: &self.covers,
             own: store.origin().region(),
             consumer: self.consumer,
-            vocabulary: self.vocabulary,
+            vocabulary,
             now,
             promise_limit: self.promise_limit,
             begun: RefCell::default(),
             piece: RefCell::default(),
         };
         let (settings, region) = (store.settings(), context.other_region());
-        settings.without_collections.note(region, self.vocabulary < Vocabulary::Collections, now.wall);
-        settings.without_remainders.note(region, self.vocabulary < Vocabulary::All, now.wall);
+        settings.without_collections.note(region, vocabulary < Vocabulary::Collections, now.wall);
+        settings.without_remainders.note(region, vocabulary < Vocabulary::All, now.wall);
         let (mut idle, mut is_level, mut looks, needs_rounds) = (0, walk == Walk::Records, 0, self.needs_rounds(now));
         let mut visited = u64::MAX;
         if walk == Walk::Records {

@@ -121,8 +121,7 @@ impl Lane {
         let has_all = stripe.knowledge.has_welcomed_before(self.caught_up);
         let is_sent = scan.step(stripe, context, if has_all { self.caught_up } else { Time::ZERO }, &mut looks, emit);
         self.jobs.take_over(context);
-        let has_forgotten =
-            scan.whole && context.vocabulary >= Vocabulary::Collections && stripe.floor(scan.slot) > Stamp::ZERO;
+        let has_forgotten = scan.whole && stripe.floor(scan.slot) > Stamp::ZERO;
         let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
         if is_sent && (has_just_sent || self.jobs.is_empty()) {
             scan.tell_traces(stripe, context, usize::MAX, emit);
@@ -362,10 +361,7 @@ fn tell_traces(
     let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
     let list = stripe.knowledge.list(slot).filter(|_| has_returned);
     let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
-    if context.vocabulary == Vocabulary::All
-        && traces.bytes() + bytes <= bytes_max
-        && told.replace(state) != Some(state)
-    {
+    if traces.bytes() + bytes <= bytes_max && told.replace(state) != Some(state) {
         emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, list) });
     }
 }

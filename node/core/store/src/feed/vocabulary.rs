@@ -1,4 +1,4 @@
-//! The items of a feed, and which of them a consumer understands.
+//! The items of a feed.
 
 use std::sync::Arc;
 
@@ -178,18 +178,4 @@ impl<'a> FeedItem<'a> {
             | Self::Watermark { .. } => None,
         }
     }
-}
-
-/// The items that a consumer understands. Each vocabulary includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Vocabulary {
-    /// Records, and flushes of all databases. After each change within a life, the consumer gets the whole life with
-    /// the stamp of that change.
-    Records,
-    /// Also parts, fills, bids and the checksum of prefixes.
-    Parts,
-    /// Also collections, flushes of one database, and what the sender has seen or forgotten in a slot.
-    Collections,
-    /// Also traces, and remainders of collections.
-    All,
 }

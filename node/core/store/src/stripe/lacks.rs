@@ -11,21 +11,14 @@
 //!
 //! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they
 //! get what their primary regains. A new primary may have had such a value all along, so it sends their slots again.
-//!
-//! # Lives under two names
-//! A peer of protocol 3 gets a new expiry as a whole value with the stamp of that expiry, and takes that stamp for the
-//! life. After an upgrade, later expiries name an earlier life than the one it holds. It looks the same if the key was
-//! set anew at the same time. The two cases differ in what the sender had seen: a node that knows the later stamp and
-//! still holds the earlier life shows that the stamp began none.
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::{Stripe, older::may_be_renamed};
 use crate::{
     lacks::{Due, LackKey},
-    memory::{End, Entry, Handle, HeapFull},
-    progress::Seen,
+    memory::{Entry, Handle},
     records::{Address, Change, Kind, Part, Record, State, bit},
 };
 
@@ -143,45 +136,6 @@ impl Stripe {
         self.lacks.ask(key, region, began, now)
     }
 
-    /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.
-    pub(super) fn adopt_name(
-        &mut self,
-        at: Address,
-        handle: Handle,
-        part: &Part<'_>,
-        now: Time,
-    ) -> Result<Handle, HeapFull> {
-        let held = Entry::at(&self.heap, handle);
-        if held.kind() != Kind::Value || held.end().is_none_or(|end| end.stamp != part.life) {
-            return Ok(handle);
-        }
-        let (bytes, expiry) = (&held.plain(&mut self.unpacked).value().to_vec(), held.expiry());
-        let record = Record { key: part.key, stamp: part.life, state: State::Value { bytes, expiry } };
-        self.install_anew(at, Some(handle), &record, now)?;
-        self.compress_written(at, part.key, bytes);
-        Ok(self.find(at, part.key).expect("the value was just installed"))
-    }
-
-    /// Applies a part to a life that is held under a later name, if it is certain that it is the same life. `holder` is
-    /// what a node that holds the part's life has seen. Returns whether the part was applied.
-    pub(crate) fn join_renamed(
-        &mut self,
-        at: Address,
-        part: &Part<'_>,
-        holder: Option<&Seen>,
-    ) -> Result<bool, HeapFull> {
-        let Some(handle) = self.find(at, part.key) else { return Ok(false) };
-        let held = Entry::at(&self.heap, handle);
-        let name = held.stamp();
-        let was_seen = name.origin == part.stamp.origin || holder.is_some_and(|seen| name.time <= seen.at(name.origin));
-        if !(was_seen && may_be_renamed(held, part.life, part.stamp)) {
-            return Ok(false);
-        }
-        let Change::Expiry(expiry) = part.change;
-        self.replace_fill(at, part.key);
-        self.set_end(at, handle, End { expiry, stamp: part.stamp }).map(|()| true)
-    }
-
     /// Returns whether a node that holds this of a key has a use for the life that a part names.
     fn is_lacking(&self, held: Option<Entry<'_>>, life: Stamp, part: Stamp) -> bool {
         let is_missing =
@@ -189,13 +143,4 @@ impl Stripe {
         let is_remainder = |held| self.stored(held).is_some_and(|stored| stored.head().dropped > Time::ZERO);
         held.is_none_or(|held| is_missing(held) || is_remainder(held) || may_be_renamed(held, life, part))
     }
-}
-
-/// Returns whether an entry may be the life that a part names, under the stamp of an earlier part.
-fn may_be_renamed(held: Entry<'_>, life: Stamp, part: Stamp) -> bool {
-    held.kind() != Kind::Tombstone
-        && !held.is_partial()
-        && !held.is_collection()
-        && life < held.stamp()
-        && held.newest() < part
 }

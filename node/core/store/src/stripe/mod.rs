@@ -31,6 +31,7 @@ pub(super) mod lacks;
 mod large;
 mod lookup;
 mod merged;
+mod older;
 mod pieces;
 mod progress;
 mod resend;

@@ -15,7 +15,7 @@ use crate::{
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
     progress::{Known, Seen, Trace},
-    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
+    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State, bit},
 };
 
 impl Stripe {
@@ -264,25 +264,6 @@ impl Stripe {
         row: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let is_of_older = self.settings.is_older(record.stamp.origin.region()) && self.knowledge.may_stamp(at.slot);
-        let before = is_of_older.then(|| self.patched_value(at, record.key)).flatten();
-        let outcome = self.merge_record(at, record, row, now)?;
-        if let Some((value, expiry)) = before.and_then(|it| self.patched_value(at, record.key).filter(|new| *new != it))
-        {
-            // Agreement: a region before 0.4.0 has the former result as a plain value, with the stamp of the last patch.
-            self.write(at, record.key, &value, expiry, now)?;
-        }
-        Ok(outcome)
-    }
-
-    /// Returns the value and the expiry of a key, if it is a patched string.
-    fn patched_value(&self, at: Address, key: &[u8]) -> Option<(Vec<u8>, Option<Expiry>)> {
-        let held = Entry::at(&self.heap, self.find(at, key)?);
-        let is_patched = held.kind() == Kind::Value && shape_of(held).is_some_and(Shape::is_patched);
-        self.string_in(held).filter(|_| is_patched).map(|value| (value.to_vec(), held.expiry()))
-    }
-
-    fn merge_record(&mut self, at: Address, record: &Record<'_>, row: &Seen, now: Time) -> Result<Outcome, HeapFull> {
         let (Record { key, stamp, .. }, is_marker) = (*record, record.state.kind() == Kind::Evicted);
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return Ok(Outcome::Stale) };

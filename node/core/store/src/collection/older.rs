@@ -1,0 +1,41 @@
+//! Collections for nodes before 0.4.0, which know no remainders, kept expiries or drains.
+
+use clock::{Stamp, Time};
+
+use super::{Collection, Content, Piece, leaf, tally::Tally};
+
+impl Piece<'_> {
+    /// Returns the bytes of this piece for such a node.
+    pub(crate) fn for_older(&self) -> Option<Vec<u8>> {
+        let mut out = Vec::with_capacity(self.bytes.len());
+        let Content { shape, mut head, leaf, .. } = self.read(|bytes| out.extend_from_slice(bytes))?;
+        (head.expiry_stamp, head.kept) = (head.expiry_since(), None);
+        if head.dropped > Time::ZERO {
+            // What a remainder leaves out ends there.
+            (head.cleared, head.is_anew) = (head.cleared.max(Stamp::last_at(head.dropped)), true);
+            head.serve_after(Time::ZERO);
+        }
+        head.write(&mut out, self.stamp);
+        let mut members = Vec::with_capacity(leaf.0.len());
+        for member in leaf.members() {
+            match (!member.tally.is_empty()).then(|| Tally::of(Some(member)).without_taken(shape)).flatten() {
+                Some(written) => leaf::append(&mut members, &written.member(&member.name)),
+                None => leaf::append(&mut members, &member),
+            }
+        }
+        out.append(&mut members);
+        Some(out)
+    }
+}
+
+impl Collection {
+    /// Makes the members of a piece what an older region gets of them.
+    ///
+    /// Agreement: a new primary drains a sum before a link has told it of that region.
+    pub(crate) fn end_taken(&mut self, piece: &Content<'_>) {
+        for sent in piece.leaf.members().filter(|sent| !sent.tally.is_empty()) {
+            let written = Tally::of(self.members.view().member(&sent.name)).without_taken(self.members.shape);
+            written.iter().for_each(|written| _ = self.members.set(written.member(&sent.name)));
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! What a consumer of an older version gets. A feed makes the items of this version, and they are translated last.
+
+use super::FeedItem;
+use crate::collection::Piece;
+
+/// The items that a consumer understands. Each vocabulary includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Vocabulary {
+    /// Records, and flushes of all databases. After each change within a life, the consumer gets the whole life with
+    /// the stamp of that change.
+    Records,
+    /// Also parts, fills, bids and the checksum of prefixes.
+    Parts,
+    /// Also collections, flushes of one database, and what the sender has seen or forgotten in a slot.
+    Collections,
+    /// Also traces, and remainders of collections.
+    All,
+}
+
+impl Vocabulary {
+    /// Emits what a consumer with an older vocabulary understands of an item. Returns the bytes that it took.
+    pub(super) fn translate(self, item: &FeedItem<'_>, emit: &mut dyn FnMut(&FeedItem<'_>) -> usize) -> usize {
+        match *item {
+            _ if self < Self::first_with(item) => 0,
+            FeedItem::Piece { slot, piece } => {
+                // A piece that cannot be read is left to the consumer's check.
+                let bytes = piece.for_older();
+                emit(&FeedItem::Piece {
+                    slot,
+                    piece: Piece { bytes: bytes.as_deref().unwrap_or(piece.bytes), ..piece },
+                })
+            }
+            _ => emit(item),
+        }
+    }
+
+    const fn first_with(item: &FeedItem<'_>) -> Self {
+        match item {
+            FeedItem::Record { .. }
+            | FeedItem::Flush { .. }
+            | FeedItem::SlotBegin { .. }
+            | FeedItem::SlotEnd { .. }
+            | FeedItem::Speaks { .. }
+            | FeedItem::Watermark { .. } => Self::Records,
+            FeedItem::Part { .. } | FeedItem::Fill { .. } | FeedItem::Bid { .. } | FeedItem::Prefixes { .. } => {
+                Self::Parts
+            }
+            FeedItem::Piece { .. }
+            | FeedItem::Lack { .. }
+            | FeedItem::Owed { .. }
+            | FeedItem::SlotSeen { .. }
+            | FeedItem::SlotForgotten { .. } => Self::Collections,
+            FeedItem::SlotTraces { .. } => Self::All,
+        }
+    }
+}
