@@ -277,7 +277,7 @@ const _: () = assert!(COMPRESS_BYTES_MAX < FRAME_BYTES_MAX);
 const _: () = assert!(HOLD_RECHECK.as_millis() < HOLD_NOTICE.as_millis());
 const _: () = assert!(HOLD_NOTICE.as_millis() < HOLD_QUIET.as_millis());
 
-/// The lag from which a region that has forgotten early yields to the others: more than a failover causes.
+/// The lag from which a region that has evicted and forgotten early yields to the others: more than a failover causes.
 pub const YIELD_FROM_LAG: Duration = Duration::from_secs(5);
 
 /// How long it waits for regions that are not connected: more than the usual pause between two dials.

@@ -62,7 +62,8 @@ impl Store {
 
     /// Returns whether some traces may stand for evicted values, which other regions still hold.
     pub fn may_trace_evictions(&self) -> bool {
-        self.settings.trace_bytes.load(Relaxed) > 0 && self.counters().evicted > 0
+        self.settings.trace_bytes.load(Relaxed) > 0
+            && (self.counters().evicted > 0 || self.settings.may_have_copied_evictions())
     }
 
     /// Makes room at the cost of a hidden collection, if those exceed their share. Returns whether it has.

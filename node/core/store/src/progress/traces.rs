@@ -111,11 +111,6 @@ impl Traces {
         self.writers & UNKNOWN != 0
     }
 
-    /// Returns whether a write of this region may have a trace.
-    pub(crate) const fn may_have_writes_of(&self, region: RegionId) -> bool {
-        self.writers & (UNKNOWN | 1 << region.number()) != 0
-    }
-
     /// Adds the trace of a record that was written at this time.
     pub(crate) fn add(&mut self, trace: Trace, time: Time) {
         (self.latest, self.writers) = (self.latest.max(time), self.writers | trace.writer);
@@ -223,6 +218,12 @@ impl Traces {
 }
 
 impl Told {
+    /// Returns the time up to which the other node may have forgotten a region's writes early.
+    pub(crate) fn early_until(&self, region: RegionId) -> Time {
+        let has_traces = self.traces.writers & (UNKNOWN | 1 << region.number()) != 0;
+        self.untraced.early.max(if has_traces { self.traces.latest } else { Time::ZERO })
+    }
+
     /// Returns whether the source has forgotten nothing of a key before all regions had seen it.
     pub(crate) fn is_settled(&self, key: &[u8]) -> bool {
         self.untraced.early == Time::ZERO && !self.traces.has_key(Trace::of_key(key), u64::MAX)

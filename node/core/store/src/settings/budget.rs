@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::Settings;
+use super::{EvictionPolicy, Settings};
 use crate::limits::{
     BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SPARED_BUDGET_SHARES, TRACE_BYTES_MIN,
 };
@@ -97,6 +97,16 @@ impl Settings {
     /// Returns how many of those are free; `None` if they take more.
     pub(crate) fn hidden_room(&self) -> Option<usize> {
         self.hidden_bytes_max().checked_sub(self.hidden_bytes())
+    }
+
+    /// Notes that traces have come from a snapshot, or from another node of this region.
+    pub(crate) fn note_copied_traces(&self) {
+        self.has_copied_traces.store(true, Relaxed);
+    }
+
+    /// Returns whether such traces may stand for evictions. The node that left them had the same settings.
+    pub(crate) fn may_have_copied_evictions(&self) -> bool {
+        self.has_copied_traces.load(Relaxed) && self.max_memory() != 0 && self.policy() != EvictionPolicy::NoEviction
     }
 
     /// Returns how many bytes traces may use.

@@ -61,6 +61,7 @@ pub struct Settings {
     /// The parts of that which removed members and traces take.
     removal_bytes: Apart<AtomicUsize>,
     pub(crate) trace_bytes: AtomicUsize,
+    has_copied_traces: AtomicBool,
     /// The memory of the hidden collections beside their entries, in bytes.
     hidden_bytes: Apart<AtomicUsize>,
     /// How many slots may hold values that a flush has ended.
@@ -122,6 +123,7 @@ impl Default for Settings {
             removal_bytes: Apart::default(),
             hidden_bytes: Apart::default(),
             trace_bytes: AtomicUsize::new(0),
+            has_copied_traces: AtomicBool::new(false),
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
             is_leaving: AtomicBool::new(false),

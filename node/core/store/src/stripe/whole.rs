@@ -193,10 +193,11 @@ impl Stripe {
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
         self.knowledge.inherit_absent(slot, &told.known, source == Source::Original);
         let has_missed = |(origin, time): (Origin, Time)| {
-            origin != self.origin()
-                && told.traces.may_have_writes_of(origin.region())
-                && self.seen().at(slot, origin) < time.min(told.traces.latest)
+            origin != self.origin() && self.seen().at(slot, origin) < time.min(told.early_until(origin.region()))
         };
+        if source == Source::Original && !told.traces.is_empty() {
+            self.settings.note_copied_traces();
+        }
         let is_needed = source == Source::Original || seen.iter().any(has_missed);
         if is_needed && self.knowledge.inherit_traces(slot, told) && source != Source::Original {
             self.log_reset(slot);

@@ -1,8 +1,8 @@
 //! What a region passes on for a third one arrives completely, and hides nothing that is later.
 
-use node_store::Store;
+use node_store::{EvictionPolicy, Store};
 
-use super::{Link, ask, evict, forget_early, members, node, run, settle};
+use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle};
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
@@ -75,4 +75,9 @@ fn only_a_region_that_has_evicted_may_have_traces_of_evictions() {
     assert!(!small.may_trace_evictions());
     [&large, &small].into_iter().for_each(|region| forget_early(region, 7));
     assert_eq!([&large, &small].map(Store::may_trace_evictions), [false, true]);
+    let replicas = [&large, &small].map(replica_of);
+    replicas[1].settings().set_max_memory(1 << 30);
+    replicas[1].settings().set_policy(EvictionPolicy::AllKeysLru);
+    [&large, &small].into_iter().zip(&replicas).for_each(|(primary, replica)| Link::new(primary, replica, 8).flow(8));
+    assert_eq!(replicas.each_ref().map(Store::may_trace_evictions), [false, true]);
 }
