@@ -189,6 +189,6 @@ impl Context<'_> {
     /// Returns whether the consumer is another region that gets this fill or bid. Neither is ever relayed.
     fn ships(&self, stripe: &Stripe, key: &[u8], stamp: Stamp) -> bool {
         let is_shared = |region| stripe.prefixes.rule(key).shares_fills_with(region);
-        stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
+        self.takes_parts() && stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
     }
 }

@@ -1,4 +1,6 @@
-//! What a consumer of an older version gets. A feed makes the items of this version, and they are translated last.
+//! What a consumer of an older version gets. Items that it does not know are dropped here, and pieces are rewritten.
+//!
+//! A replacement that needs the entry is made where that entry is sent: a whole value for a part or for patches.
 
 use super::FeedItem;
 use crate::collection::Piece;

@@ -361,7 +361,11 @@ fn tell_traces(
     let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
     let list = stripe.knowledge.list(slot).filter(|_| has_returned);
     let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
-    if traces.bytes() + bytes <= bytes_max && told.replace(state) != Some(state) {
+    // Traces can be large, so they are not even written for a consumer that knows none.
+    if context.vocabulary == Vocabulary::All
+        && traces.bytes() + bytes <= bytes_max
+        && told.replace(state) != Some(state)
+    {
         emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, list) });
     }
 }

@@ -217,7 +217,7 @@ mod tests {
         let former = origin(1, 0);
         let [before, ahead] = [Stamp { time: Time::from_ntp64(5_000), origin: former }, stamp(9_000, former)];
         for (stamp, bytes) in [(before, &b"older"[..]), (ahead, b"newer")] {
-            store.lock(store.stripe_of(Slot::of(b"key"))).hlc.observe(stamp.time);
+            store.lock(store.stripe_of(Slot::of(b"key"))).stamp_above(stamp.time);
             let at = store.address(b"key");
             let record = Record { key: b"key", stamp, state: State::Value { bytes, expiry: None } };
             store.lock(store.stripe_of(at.slot)).apply(at, &record, &Seen::new(), Time::ZERO).unwrap();

@@ -40,9 +40,9 @@ pub(crate) struct Merged {
     pub(crate) has_new_lack: bool,
     /// Whether a whole copy has brought back what was dropped here.
     pub(crate) has_adopted: bool,
-    /// Whether another region may have more of a [remainder](super::remainder), or of a creation.
+    /// Whether another region may have more of a [remainder](crate::collection::remainder), or of a creation.
     pub(crate) wants_copy: bool,
-    /// The members that have to be [rewritten](Collection::rewrite), since other regions may have merged them otherwise.
+    /// The members that have to be written again, since other regions may have merged them otherwise.
     pub(crate) unsettled: Vec<Box<[u8]>>,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(crate) conflict: Option<(Clash, Stamp, Stamp)>,
@@ -80,7 +80,7 @@ impl Merged {
         }
     }
 
-    /// Notes a member of which a write was taken as [removed](Verdict::Removed).
+    /// Notes a member of which a write was taken as [removed](super::Verdict::Removed).
     pub(super) fn note_removed(&mut self, name: &[u8], is_left: bool) {
         self.has_refused = true;
         if is_left {

@@ -1,7 +1,6 @@
 //! The facts of a merge: what the receiver and the source of a piece have seen and forgotten in its slot.
 //!
-//! They do not change during a merge, and include no entry. So a merge depends on three things only: the collection, the
-//! piece, and this value.
+//! They include no entry. So a merge depends on three things only: the collection, the piece, and this value.
 
 mod receiver;
 mod source;
