@@ -198,6 +198,20 @@ impl Stripe {
         self.ledger.note(key, conflict, now);
     }
 
+    /// Logs a write that has lost on arrival against a third region's, as if that had overwritten it.
+    ///
+    /// A change is whole: one of its keys loses here, and this node relays the others to a fourth region.
+    pub(crate) fn log_loser(&mut self, at: Address, key: &[u8], write: Stamp) {
+        let is_third = |handle| {
+            let winner = Entry::at(&self.heap, handle).stamp();
+            winner > write && ![write.origin, self.origin()].map(|it| it.region()).contains(&winner.origin.region())
+        };
+        let has_fourth = self.settings.peers().count_ones() > 2;
+        if has_fourth && self.knowledge.is_news(at.slot, write) && self.find(at, key).is_some_and(is_third) {
+            self.append(Item::key(at.slot, at.hash, write));
+        }
+    }
+
     /// Keeps a part in a marker because its life is not here. The marker replaces an older life if there is one.
     pub(super) fn keep_part(&mut self, at: Address, found: Option<Handle>, part: &Part<'_>) -> Result<(), HeapFull> {
         let kept = if let Some(former) = found {

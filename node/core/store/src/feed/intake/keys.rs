@@ -76,6 +76,9 @@ impl Intake {
                     let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
                     stripe.note_marker(slot, record.key, record.stamp, self.region.unwrap_or(unnamed), now.wall);
                 }
+                if is_foreign && outcome == Outcome::Stale {
+                    stripe.log_loser(at, record.key, record.stamp);
+                }
                 if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
                     stripe.resend(at, now.wall);
                 } else if self.source == Source::Original
@@ -195,6 +198,7 @@ impl Intake {
             }
             // A collection that ends a member sends itself again. If it is unchanged, the piece was only a repetition.
             (Source::Region, Outcome::Stale) if stripe.holds_collection(at, piece.key) == Some(false) => {
+                stripe.log_loser(at, piece.key, written);
                 has_lost_to_forgotten(stripe, at, piece.key, written)
             }
             _ => false,

@@ -81,3 +81,17 @@ fn only_a_region_that_has_evicted_may_have_traces_of_evictions() {
     [&large, &small].into_iter().zip(&replicas).for_each(|(primary, replica)| Link::new(primary, replica, 8).flow(8));
     assert_eq!(replicas.each_ref().map(Store::may_trace_evictions), [false, true]);
 }
+
+#[test]
+fn relay_sends_a_change_with_the_write_that_has_won_against_a_part_of_it() {
+    let [us, eu, asia, africa] = [1, 2, 3, 4].map(|id| node(id, 4, 100));
+    run(&asia, "MSET {t}a old {t}b old", 1);
+    settle(&[&us, &eu, &asia, &africa], 2);
+    let mut link = relay(&eu, &us, &asia, 4);
+    link.flow(4);
+    run(&asia, "MSET {t}a new {t}b new", 10);
+    run(&africa, "SET {t}b newest", 11);
+    [&africa, &asia].into_iter().for_each(|region| Link::new(region, &eu, 12).flow(12));
+    link.flow(13);
+    assert_eq!(run(&us, "MGET {t}a {t}b", 13), ["new", "newest"]);
+}
