@@ -129,7 +129,7 @@ impl Stripe {
 
     /// Opens the collection that a piece is merged into.
     fn open_for_piece(&mut self, arrival: &Arrival<'_>, found: Option<Handle>) -> Open {
-        let (&Arrival { at, key, content, sender, now }, written) = (arrival, arrival.written());
+        let (&Arrival { at, key, content, sender, .. }, written) = (arrival, arrival.written());
         let mut open = self.open(at.slot, key, found);
         if content.shape.is_string() {
             self.begin_string(&mut open, content.shape);
@@ -157,7 +157,7 @@ impl Stripe {
                     head.gone = Stamp::ZERO;
                 }
             }
-            if content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
+            if content.head.named <= head.gone && self.may_live_on(arrival) {
                 head.lost = head.lost.max(head.gone.time);
             }
         }
@@ -191,13 +191,14 @@ impl Stripe {
     }
 
     /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
-    fn may_live_on(&self, slot: Slot, key: &[u8], sent: &Content<'_>, now: Time) -> bool {
-        let Head { expiry, expiry_stamp, named, .. } = sent.head;
+    fn may_live_on(&self, &Arrival { at: Address { slot, .. }, key, content, sender, now }: &Arrival<'_>) -> bool {
+        let Head { expiry, expiry_stamp, named, .. } = content.head;
         // It may have expired here while the region that has extended it was removed.
         let is_extended = named < expiry_stamp
             && !self.knowledge.has_seen(slot, expiry_stamp)
             && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
-        let is_ended = self.knowledge.list(slot).is_some_and(|list| list.has(Trace::of_key(key)));
+        let is_ended = self.knowledge.list(slot).is_some_and(|list| list.has(Trace::of_key(key)))
+            && sender.seen.is_none_or(|seen| self.knowledge.doubt_at(seen, slot, key) > Time::ZERO);
         // A region that may not have the key may have reported it as seen.
         is_extended && !is_ended && self.knowledge.has_seen(slot, named)
             || self.prefixes.rule(key).lists(self.origin().region())
