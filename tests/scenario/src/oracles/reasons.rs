@@ -51,7 +51,9 @@ impl<'a, 'o> Bystander<'a, 'o> {
         self.is_at_risk() && may_be_dropped
             || history.was_in_flight_at_removal(self.write)
             // No delete of the other regions has reached a fill from before the first link. It may be an old row.
-            || key.is_filled() && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at)
+            // The region can tell that only as exactly as the clocks agree.
+            || key.is_filled()
+                && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
             // What a returning region drops in doubt has no trace in the previous protocol.
             || key.is_filled() && history.has_older_peer && !history.outsiders.is_empty()
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
