@@ -55,7 +55,8 @@ impl Collection {
         // Another region keeps its own changes.
         let room = room.map(|bytes| if self.head.has_unsent(unsent) { bytes } else { 0 });
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
-        // A write stays: a node that is behind `lost` hides its copy, and a new primary may be behind the frontier.
+        // A write stays: `lost` ends at the last dropped write, not at the frontier. A node that is behind `lost` hides
+        // its collection, and a new primary may be behind the frontier although it has all members.
         let missing = [head.gone.time, head.dropped, head.missing()];
         let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
         if !room.is_some_and(|bytes| self.members.keep_changes(settled, bytes)) {
@@ -90,9 +91,9 @@ impl Collection {
         self.drop_until(self.head.missing());
     }
 
-    /// Takes the members of its original's piece again, after a copy has dropped some in doubt.
+    /// Takes the members of the primary's piece again, after a replica has dropped some in doubt.
     ///
-    /// A write stays: the original may hand over before another region has them.
+    /// A write stays: the primary may hand over before another region has these members. They would then be lost.
     pub(super) fn restore(&mut self, piece: &Content<'_>) {
         let (head, sent) = (&mut self.head, &piece.head);
         let members = || piece.leaf.members().filter(|member| member.oldest() > head.cleared);
@@ -112,7 +113,7 @@ impl Collection {
 
     /// Returns whether a remainder of this time would leave out an unsent write.
     ///
-    /// A write stays: every region that misses it would have to drop all older members.
+    /// A write stays: every region that misses the dropped write would have to drop all older members.
     pub(crate) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
         let Some(time) = self.parting(time).filter(|time| *time > after) else { return false };
         let is_dropped = |write: Stamp| write.origin.region() == region && after < write.time && write.time <= time;
@@ -204,7 +205,8 @@ impl Collection {
         let is_remainder = head.dropped > Time::ZERO;
         merged.wants_copy |= is_remainder && merged.has_new_lack && !merged.has_adopted;
         if facts.is_copy() {
-            // Agreement: a region sends the older part, the primary cannot take it yet, and fails before it asks again.
+            // Agreement: a region sends the older part, and the primary cannot take it yet and fails before asking
+            // again. The promoted replica has to ask, or it would keep serving only the remainder.
             return merged.wants_copy |= is_remainder && head.resent > before.resent;
         }
         merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
@@ -218,7 +220,8 @@ impl Collection {
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
             is_level && (has_expiry || self.has_older_terms_than(piece))
         };
-        // Agreement: a fold clears what the remainder leaves out, but does not end it.
+        // Agreement: the source evicts a patched string and begins a remainder, and this node folds the older patches.
+        // They look ended, but live on in the base. Without a whole copy the source would serve only its later patches.
         let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
         let is_first = sent.born > Stamp::ZERO || piece.extent == Extent::Changes && sent.named > before.named;
         merged.is_missed |= !has_got_copy
@@ -227,7 +230,8 @@ impl Collection {
         // Other regions may have taken over this remainder. They get the same copy only if it answers the creation.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !(piece.is_resent(facts) && sent.named >= before.named);
-        // Agreement: a region answers, evicts before its copy is sent, and this node hands over before it has asked.
+        // Agreement: a region answers this remainder, but evicts before its whole copy is sent. This node may hand over
+        // before it has asked another region. So it sends the remainder to all again, which outlasts a hand-over.
         merged.is_missed |= is_remainder && piece.extent == Extent::Unsure && head.resent < head.named;
         merged.wants_copy |= is_remainder
             && match piece.extent {
@@ -289,7 +293,8 @@ impl Collection {
 
     /// Notes that the members' writes up to a time are missing.
     ///
-    /// A write stays: a mere bound would pass for a write that no region has.
+    /// A write stays: `lacks` gets the stamps of real writes. Other regions would take a mere time bound for a write
+    /// that they miss, and that no region can send.
     fn lack_until(&mut self, time: Time) {
         let Self { head, members } = self;
         members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
@@ -323,8 +328,8 @@ impl Head {
 
     /// Returns whether the origin `own` has written a member a moment ago, which readers do not get.
     ///
-    /// A loss is local: a client sends an expiry after its write. If that found nothing, the other regions would keep
-    /// the write for ever.
+    /// Agreement: a client writes to a hidden collection, and then sets an expiry. If the second command found no key,
+    /// the other regions would keep the write for ever.
     pub(super) fn has_just_written(&self, member: Member<'_>, own: Origin, now: Time) -> bool {
         let has_expired = self.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
         let is_recent = |write: Stamp| write.origin == own && now < write.time.after(CREATION_SPAN);
@@ -356,7 +361,7 @@ impl Head {
         });
     }
 
-    /// Stops serving a remainder whose original has dropped it. The members stay.
+    /// Stops serving a remainder, as a replica does when its primary has dropped the collection. The members stay.
     ///
     /// Agreement: a primary gets the older part, evicts it before its replica has it, and hands over. No region would
     /// send that part again.

@@ -169,7 +169,8 @@ impl Context<'_> {
             (stripe.floor(slot) > Stamp::ZERO || held.head.born.time >= from)
                 && stripe.knowledge.arrived(slot) == Time::ZERO
         };
-        // Agreement: a region returns, and the log names changes that were evicted behind the frontier.
+        // Agreement: a region returns, and the log names changes that were evicted behind the frontier. Without this
+        // node's `seen`, the consumer could not tell that it is behind `lost` and lacks those changes.
         let is_lost = from <= held.head.lost && held.head.is_partial();
         let bytes = if is_whole || is_lost || is_unvouched() { self.emit_seen(stripe, slot, emit) } else { 0 };
         let wanted = if is_whole { Wanted::Whole } else { Wanted::Recent { from, touched } };

@@ -34,7 +34,9 @@ impl Knowledge {
         if self.settings.has_absent_peers() {
             own.iter().for_each(|slot| self.note_absent(slot));
         }
-        // A write stays: the node that this one copies may learn of a removal first.
+        // A write stays: a region is removed, and this node gets its primary's base before it learns of the removal.
+        // The base would hide how far the region was heard. At the region's return, this node would then drop keys that
+        // the region has only evicted.
         for peer in regions_in(self.settings.peers()) {
             let seen = |slot| self.seen.least_of_regions(slot, bit(peer));
             if own.iter().next().is_some_and(|first| seen(first) < base) {

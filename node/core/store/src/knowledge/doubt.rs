@@ -81,7 +81,8 @@ impl Knowledge {
 
     /// Returns the time after which another region has had more of this region's writes to a slot than this node.
     ///
-    /// Finality: a primary with less data hands over before it hears another region, so its watermark has a gap.
+    /// Finality: a primary with less data hands over before it hears another region. Its watermark then passes deletes
+    /// of its predecessor that it never got. If those counted as seen, the deleted values would stay here.
     fn own_gap(&self, slot: Slot, source: Source, seen: &Seen) -> Option<Time> {
         let (here, own) = (self.seen.of(slot), self.origin());
         let former = here.iter().filter(|&(of, time)| of.region() == own.region() && of != own && time > here.base());
@@ -145,7 +146,7 @@ impl Knowledge {
         self.floor_mut(slot).lower_to(floor);
     }
 
-    /// The same for a new stamp. No other node has seen it, so it counts as forgotten early.
+    /// As `lower_floor`, for a floor with a new stamp. No other node has seen it, so it counts as forgotten early.
     pub(crate) fn restamp_floor(&mut self, slot: Slot, floor: Stamp, is_withheld: bool) {
         self.lower_floor(slot, floor);
         self.floor_mut(slot).lower_untraced(floor);

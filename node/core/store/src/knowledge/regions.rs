@@ -50,7 +50,8 @@ impl Knowledge {
 
     /// Returns whether the deletes of a slot have to leave traces, although the frontier has passed them.
     ///
-    /// Finality: the only peer is removed, this region starts empty and deletes a key, and the peer returns with it.
+    /// Finality: the only peer is removed, this region starts empty and deletes a key, and the peer returns with the
+    /// old value. This region has never had that value, so without a trace the floor would not end it.
     #[inline]
     pub(crate) fn traces_deletes(&self, slot: Slot) -> bool {
         self.awaits_refill(slot) && self.hlc.last() < self.birth.after(ABSENCE_LISTED_MAX)
@@ -101,7 +102,7 @@ impl Knowledge {
         }
     }
 
-    /// Returns whether other regions may have forgotten deletes that did not wait for the writes of this one.
+    /// Returns whether other regions may have forgotten deletes without waiting for the writes of `region`.
     pub(crate) fn is_newcomer(&self, slot: Slot, region: RegionId) -> bool {
         self.known_of(slot, region) == Time::ZERO || self.is_welcoming() && self.welcomed & bit(region) != 0
     }

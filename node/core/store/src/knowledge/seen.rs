@@ -55,11 +55,13 @@ impl Knowledge {
 
     /// Returns a time up to which no further write to a slot will arrive.
     pub(crate) fn drained_until(&self, slot: Slot) -> Time {
-        // A write stays: a newcomer copies a region that has evicted the older part, and drains before it hears another.
+        // A write stays: a newcomer is filled from a region that has evicted a collection's older part, and drains the
+        // key before it hears another region. The drain would clear members that no client has read.
         if self.settings.has_absent_peers() || self.settings.frontier() == Time::ZERO {
             return Time::ZERO;
         }
-        // A write stays: a primary fails, its successor sends a watermark, and a third region brings its last writes.
+        // A write stays: a primary fails, its successor sends a watermark, and a third region brings the failed
+        // primary's last writes. A drain up to the successor's watermark would clear those writes unread.
         let watermarks = self.seen.origins().filter(|it| *it != self.origin()).map(|it| self.seen.at(slot, it));
         watermarks.filter(|time| *time > self.settings.exchanged()).fold(self.arrived(slot), Time::min)
     }

@@ -60,9 +60,11 @@ impl Stripe {
             let is_value = record.state.kind() == Kind::Value;
             let was_hidden = entry.is_some_and(|held| held.kind() != Kind::Value);
             let is_fold = stored.shape().is_patched() && is_value && record.stamp == head.written();
-            // Finality: a delete is forgotten, a repeated patch leaves a head, and the fold of that patch follows.
+            // Finality: a delete is forgotten, a repeated patch leaves a hidden head, and the fold of that patch
+            // follows. The fold would bring the deleted value back, so it has to pass the floor below.
             if is_fold && !(was_hidden && record.stamp < head.gone) {
-                // Agreement: a copy of this node folds its own patches, which gives what readers have got here.
+                // Agreement: a replica folds its own patches, and so gets the value that was served here. If the
+                // arriving fold differs, the replica has to be sent it.
                 let is_other = was_hidden
                     || entry.and_then(|held| self.as_string(held)).is_none_or(|held| held.state != record.state);
                 self.install_anew(at, found, record, now)?;
@@ -178,7 +180,7 @@ impl Stripe {
     }
 
     /// Returns whether an entry is older than a write that has arrived and was forgotten. The entry is a newcomer's
-    /// then, and the write must not come back through it.
+    /// then. Finality: if the write is repeated, it would beat that entry and come back.
     pub(super) fn has_outlived(&self, slot: Slot, held: Handle, write: Stamp) -> bool {
         let held = Entry::at(&self.heap, held).stamp();
         write <= self.floor(slot)
@@ -200,7 +202,8 @@ impl Stripe {
 
     /// Logs a write that has lost on arrival against a third region's, as if that had overwritten it.
     ///
-    /// A change is whole: one of its keys loses here, and this node relays the others to a fourth region.
+    /// A transaction writes two keys, one write loses here, and this node relays the other to a fourth region. Without
+    /// the log item the winner would not be sent along, and that region would serve half of the transaction.
     pub(crate) fn log_loser(&mut self, at: Address, key: &[u8], write: Stamp) {
         let is_third = |handle| {
             let winner = Entry::at(&self.heap, handle).stamp();

@@ -49,7 +49,7 @@ impl Stripe {
     /// Makes a remainder of a collection that no region has completed, if it [hides](Self::hides_own_writes) writes of
     /// this region. Returns whether it does. One that would lose unsent writes waits until each region was asked.
     ///
-    /// A write stays: the missing ones may be lost for good, and then every region hides the later ones.
+    /// A write stays: the missing writes may be lost for good. Every region would then hide the later writes for ever.
     pub(super) fn stop_waiting(&mut self, slot: Slot, handle: Handle) -> bool {
         let held = Entry::at(&self.heap, handle);
         if !self.hides_own_writes(slot, held) {

@@ -88,7 +88,8 @@ impl Stripe {
             return Ok(Outcome::Stale);
         }
         let head = &mut collection.head;
-        // Agreement: the first piece of one copy drops members, and another copy brings the floor that explains it.
+        // Agreement: the first piece of one whole copy drops members, and another copy raises `gone`. No stamp stands
+        // for that change, so replicas would keep the members unless they get the collection again.
         merged.is_regained |= has_ended_copy && head.gone > before.gone;
         head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
         self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
@@ -127,7 +128,8 @@ impl Stripe {
         merged: &mut Merged,
     ) {
         let &Arrival { at, sender, now, .. } = arrival;
-        // A newcomer's member has lost against a removal that some regions have forgotten by now.
+        // Agreement: a newcomer's member loses here against a removal that some regions have forgotten by now. Those
+        // regions would keep the member, so the collection is sent again.
         let is_old = |(held, sent): (Stamp, Stamp)| {
             held.time <= self.settings.frontier() || self.knowledge.is_newcomer(at.slot, sent.origin.region())
         };
@@ -194,7 +196,7 @@ impl Stripe {
         }
     }
 
-    /// Counts what a merge has refused or hidden, and makes the copies of this node hide it as well.
+    /// Counts what a merge has refused or hidden, and makes the replicas of this node hide the collection as well.
     fn note_hidden(
         &mut self,
         &Arrival { at, key, content, sender, now }: &Arrival<'_>,
@@ -203,7 +205,7 @@ impl Stripe {
         merged: &Merged,
     ) {
         let has_doubted = merged.doubted > Time::ZERO;
-        // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
+        // A replica only follows its primary, which has counted the loss. What has expired does not count as doubt.
         if sender.source != Source::Original {
             // A source that has forgotten nothing early has lost writes only by evicting them.
             let (is_lost, sent) = (merged.has_lost && is_lacking, &content.head);

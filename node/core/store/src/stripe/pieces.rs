@@ -82,7 +82,7 @@ impl Stripe {
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
         if sender.source == Source::Original && content.head.is_lacking() {
-            // The original has dropped what had expired. This piece may bring another expiry, or none.
+            // The primary has dropped what had expired. This piece may bring another expiry, or none.
             _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
         }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
@@ -144,12 +144,14 @@ impl Stripe {
             let has_had_any = self.knowledge.known_of(at.slot, region) > Time::ZERO && !is_new;
             if self.knowledge.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
                 // Nothing that was forgotten here has ended a part of this collection.
-                // Agreement: but a newcomer may bring a key that this node has evicted, and that other regions hold.
+                // Agreement: this node evicts a key that other regions hold, and a newcomer brings its own members.
+                // `lost` stays then, or this node would serve those members as the whole collection.
                 let is_newcomer = sender.region.is_some_and(|region| self.knowledge.is_newcomer(at.slot, region));
                 if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() {
                     head.lost = Time::ZERO;
                 }
-                // A member may still repeat the changes of an earlier one. A small creation leaves out what ended them.
+                // Finality: a collection is emptied and created again, and a member region repeats an old batch. A
+                // small creation leaves out the removals, so only `gone` keeps the old members out.
                 if !content.is_small_creation()
                     || self.knowledge.is_newcomer(at.slot, region)
                     || self.knowledge.members() & bit(region) == 0
@@ -185,7 +187,8 @@ impl Stripe {
         } else if is_behind && sender.source != Source::Original {
             self.knowledge.add_traces(at.slot, &[Trace::of_key(key)], gone);
         } else if sender.source != Source::Region && content.ends_only_seen {
-            // Finality: another node of this region has forgotten first, so this one may never do that itself.
+            // Finality: a replica takes over `gone` from its primary, is promoted, and a removed region returns. Unless
+            // the slot notes the key as forgotten, the returning region keeps members that have ended.
             self.knowledge.note_settled(at.slot, gone, self.knowledge.to_list(at.slot, key, gone));
         }
     }
@@ -346,7 +349,7 @@ impl Stripe {
             }
         });
         stamp.into_iter().for_each(|stamp| self.log_change(at.slot, Item::key(at.slot, at.hash, stamp)));
-        // A copy only follows its original, which has counted the reason.
+        // A replica only follows its primary, which has counted the drop.
         self.counters.dropped_in_doubt += u64::from(is_value && !is_copy);
     }
 

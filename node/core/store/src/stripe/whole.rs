@@ -76,14 +76,14 @@ struct Judge<'a> {
     /// For the entries that this region has stamped, except shared strings, and for tombstones and markers.
     own: Doubts,
     others: Doubts,
-    /// The traces of the source, and the same two for the keys that have none: those that may be on its list for absent
-    /// regions, and the others.
+    /// The traces of the source, and `[own, others]` for the keys without a trace: first for the keys that may be on
+    /// the source's list for absent regions, then for the rest.
     untraced: Option<(&'a Told, [[Doubts; 2]; 2])>,
     /// The regions of which the source has forgotten writes that have not come here, with one bit for each id.
     unseen: u64,
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
     known: &'a Known,
-    /// Whether this node becomes a copy of the source.
+    /// Whether this node mirrors the source: as a replica, the new owner of the slot, or the loader of a snapshot.
     is_copy: bool,
     /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
@@ -240,7 +240,8 @@ impl Stripe {
     /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
     /// were any.
     fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>) -> bool {
-        // Nothing of such a collection can be wrong to keep. Its trace would put it in doubt where it is whole.
+        // A write stays: a hidden collection without members under the floor holds nothing that may be deleted.
+        // Dropping it would leave a trace, which puts the key in doubt in the regions that have all of it.
         let is_awaited = |entry: Entry<'_>| {
             entry.kind() == Kind::Evicted && self.stored(entry).is_some_and(|it| !it.has_any_until(end.floor.time))
         };

@@ -31,8 +31,8 @@ impl Collection {
 
     /// Takes over the floor of a whole copy that has ended. It `adopts` one that brings back all that is missing here.
     ///
-    /// A write stays: a collection that was dropped has the floor of its slot, which stays out of whole ones. Otherwise
-    /// a node that lacks a member without knowing it would remove that member everywhere.
+    /// A write stays: a dropped collection has the floor of its slot as its `gone`. That floor must not pass to a
+    /// complete collection. Otherwise a node that lacks a member without knowing it would remove the member everywhere.
     pub(super) fn take_floor(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
         let (head, sent) = (&mut self.head, &piece.head);
         let is_known = || head.gone.time <= head.lost || facts.source_is_as_current(Time::ZERO, head.gone);
@@ -41,7 +41,7 @@ impl Collection {
         }
         let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(sent.gone.time);
         if sent.gone > head.gone && !(sent.dropped > Time::ZERO && !head.is_partial() && has_all_removals()) {
-            // Earlier pieces may have dropped members, which the copies of this node still hold.
+            // Agreement: earlier pieces may have dropped members, which the replicas of this node still hold.
             merged.is_regained |= !piece.begins_copy();
             head.gone = sent.gone;
         }
@@ -107,8 +107,8 @@ impl Collection {
             return;
         }
         let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
-        // Agreement: a primary forgets a removal, and a newcomer brings the older member. A replica that has kept the
-        // removal would decide otherwise.
+        // Agreement: a primary forgets a removal, and then accepts the older member from a newcomer. A replica that
+        // kept the removal would refuse the member.
         let (forgets_too, mut floor) = (facts.is_copy() && piece.ends_only_seen, self.head.gone);
         self.members.view().visit_range(from, to, |member| {
             if member.oldest() > gone {
@@ -146,7 +146,7 @@ impl Collection {
                 }
             }
             if let Some(removed) = removed {
-                // A write stays: what the original has only dropped must be able to come back.
+                // A write stays: the primary has only dropped these terms. A removal would keep them from coming back.
                 let is_dropped = facts.is_copy() && removed.time <= piece.head.dropped;
                 if is_dropped {
                     tally.clear(removed)

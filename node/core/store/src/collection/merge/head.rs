@@ -48,7 +48,7 @@ impl Collection {
         let has_more = dropped > head.dropped && head.born > head.cleared && !head.is_lacking();
         if born > head.born && !has_more {
             if facts.is_copy() && piece.extent == Extent::Changes {
-                // A creation has all members of the original, whatever was lost here.
+                // A creation has all members that the primary has, whatever this replica has lost.
                 head.serve_after(Time::ZERO);
             }
             head.born = born;
@@ -178,8 +178,8 @@ impl Collection {
         self.head.settle_expiry();
     }
 
-    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp. The
-    /// original of a copy may also have learned that from another region.
+    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp. A
+    /// replica's primary may also have learned from another region that the expiry has ended.
     fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
         let is_creation = piece.is_small_creation() && piece.head.born > self.head.born;
@@ -200,8 +200,8 @@ impl Collection {
         piece.can_vouch() && facts.source_is_as_current(Time::ZERO, self.head.gone)
     }
 
-    /// Takes back a delete in a copy, if the original has forgotten it and then accepted a newcomer's older members.
-    /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
+    /// Takes back a delete at a replica, if the primary has forgotten it and then accepted a newcomer's older members.
+    /// The delete may also be an expiry that the primary has not carried out yet, so call this before merging expiries.
     fn undo_forgotten_delete(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
         let is_old = cleared <= sent.gone || facts.is_settled(cleared);

@@ -20,7 +20,8 @@ impl Collection {
     pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) {
         self.find_gap(piece, facts);
         if before.is_partial() && before.base < self.head.base && self.head.base <= self.head.gone {
-            // Agreement: a fold ends the lack of its patches, and the floor would take its base for a removed one.
+            // Agreement: this node lacks patches, and a later fold ends that lack. The new base lies under `gone`.
+            // Unless it is noted as missing, the base would be refused as a removed member.
             self.head.lack(self.head.base);
         }
         self.await_creation(piece, facts);
@@ -29,8 +30,7 @@ impl Collection {
         }
     }
 
-    /// Notes the lacks that were not `known`. Copies of this node have to learn of one before they count its write as
-    /// seen.
+    /// Notes the lacks that were not `known`. Replicas have to learn of a lack before they count its write as seen.
     pub(super) fn note_new_lacks(&self, known: &Stamps, merged: &mut Merged) {
         merged.has_new_lack = self.head.lacks != *known;
         self.head.lacks.iter().filter(|stamp| !known.covers(*stamp)).for_each(|stamp| merged.note(stamp));
@@ -64,13 +64,14 @@ impl Collection {
                 let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
                 may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
             }
-            // The original does not serve the collection either.
+            // The primary does not serve the collection either.
             Extent::Partial | Extent::Unsure => facts.is_copy(),
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
         let is_first = !facts.is_copy() && born == Stamp::ZERO && !facts.has_all_until(Time::ZERO.next());
         if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !facts.has_seen(sent.named) {
-            // This node copies one that has dropped the creation, and that will claim to have seen it.
+            // This node is being filled from a region that has dropped the creation. That region's `seen` will cover
+            // the creation, which would then pass for arrived.
             self.head.lack(sent.named);
         }
         if is_awaited && born < sent.named && !facts.has_seen(sent.named) {
@@ -84,13 +85,14 @@ impl Collection {
         let is_here = |stamp: Stamp| {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;
-            // A write that has arrived has left a trace, or else a floor.
+            // A write that has arrived shows in the head, or else lies under `gone`.
             let may_have_come = !before.is_hollow() || stamp <= before.gone || facts.has_origin_watermark(stamp);
             facts.has_seen(stamp) && may_have_come
                 || is_born
                 || before.latest.covers(stamp) && facts.has_region_watermark(stamp)
         };
-        // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
+        // A primary of this region sends a write and fails, and the only peer drops the write. No node has it any more.
+        // Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
         let is_given_up = |stamp: Stamp| {
             is_whole && before.born < stamp && facts.own_region_if_only_peer() == Some(stamp.origin.region())

@@ -33,7 +33,7 @@ impl Collection {
         merged: &mut Merged,
     ) {
         let can_vouch = piece.can_vouch();
-        // An original that has dropped its removals may have taken the removed members again.
+        // A primary that has dropped its removals may have taken the removed members again. Its replica follows.
         let takes_all = adopts || facts.is_copy() && can_vouch;
         let (gone, dropped) = match self.head.gone {
             _ if takes_all => (Stamp::ZERO, Time::ZERO),
@@ -91,7 +91,7 @@ impl Collection {
             }
         }
         if member.stamp.time <= dropped {
-            // A write that was dropped or forgotten here may have removed it. A whole copy will tell.
+            // Finality: a write that was dropped or forgotten here may have removed the member. A whole copy will tell.
             if !facts.has_seen(member.stamp) {
                 self.head.lack(member.stamp);
             }
@@ -99,12 +99,14 @@ impl Collection {
         }
         let is_copied = facts.is_copy() && can_vouch;
         merged.shows_use |= member.value.is_some();
-        // The original has forgotten the removal, and then accepted a newcomer's older member.
+        // Agreement: the primary forgets a removal, and then accepts a newcomer's older member. A replica that still
+        // holds the removal would refuse the member.
         let is_undone = |held: Member<'_>| {
             let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && facts.is_settled(held.stamp);
             is_copied && held.value.is_none() && member.value.is_some() && is_old
         };
-        // A later removal may be forgotten, although this one is not.
+        // Finality: the sent member beats the held removal, but a later removal may be forgotten. So the member is
+        // treated as an unknown one.
         let says_nothing = |held: &Member<'_>| {
             let are_plain = held.tally.is_empty() && member.tally.is_empty();
             are_plain
@@ -157,7 +159,8 @@ impl Collection {
                 let are_removals = held.value.is_none() && member.value.is_none();
                 let clash = if are_removals { Clash::Removal } else { Clash::Member };
                 merged.note_if_concurrent(clash, held.stamp, member.stamp, facts);
-                // A newcomer's older member has taken the place of this one, and its removal is forgotten.
+                // Finality: a member is removed, the removal is forgotten, and a newcomer brings an older write of the
+                // member. If the removed write is sent again, it would win by its stamp.
                 let is_outlived = || {
                     let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
                     is_old
@@ -169,7 +172,7 @@ impl Collection {
                 is_undone(held) || is_later && !is_outlived()
             }
             None if member.stamp > gone => true,
-            // An older member may still be on its way.
+            // Finality: the removal is kept even under `gone`, since an older write of the member may still arrive.
             None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
             None if facts.has_seen(member.stamp) => false,
             None => {
@@ -202,7 +205,7 @@ pub(super) fn judge_old(
         head.lack(stamp);
     }
     merged.has_refused |= verdict != Verdict::Accepted;
-    // A copy of this node may still hold a removal of the member.
+    // Agreement: a replica may still hold a removal of the member, so it gets the collection again.
     merged.is_regained |= verdict == Verdict::Accepted;
     verdict
 }

@@ -14,7 +14,8 @@ use crate::collection::{
 impl Collection {
     /// Returns whether a region that was never heard here has created the same key.
     ///
-    /// Agreement: it may have copied a region that has evicted the key, and count all members here as seen.
+    /// Agreement: a region evicts the key, and the newcomer is filled from that region. The newcomer then counts all
+    /// members here as seen, so no feed would send them.
     pub(super) fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> bool {
         let born = piece.head.born;
         born > Stamp::ZERO

@@ -77,7 +77,8 @@ impl Meeting<'_> {
     fn admit(&mut self, head: &mut Head, merged: &mut Merged) -> Option<bool> {
         let Self { terms, facts, .. } = *self;
         self.sent.clear(head.cleared);
-        // Finality: a share that was only evicted here still has to be taken in the nodes that get it from this one.
+        // Finality: this node evicts a share, and then gets a drain that takes the share. If the taken share were
+        // dropped as idle, the nodes that get the drain from here would go on counting its increments.
         let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
         let has_news = self.sent.writes().any(|write| !terms.is_old(write, facts));
         self.sent.drop_idle_shares(&self.held, |last| terms.is_old(last, facts) && !(has_news && last.time <= missing));
@@ -86,7 +87,8 @@ impl Meeting<'_> {
         if !head.is_lacking() {
             return self.admit_to_served(head, &doubtful, merged);
         }
-        // Finality: a sum is drained and forgotten, and an old piece is repeated.
+        // Finality: a sum is drained, the drain is forgotten, and an old piece is repeated. The piece would bring the
+        // drained shares back. So only a replica takes a tally without news into a hidden collection.
         (has_news || facts.is_copy()).then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
     }
 
@@ -99,7 +101,7 @@ impl Meeting<'_> {
             return Some(false);
         }
         if self.sent.writes().all(|write| facts.has_seen(write)) && !self.is_source_current() {
-            // Finality: a piece from before a drain is repeated, after all regions have seen the drain.
+            // Finality: all regions see a drain, and an older piece is repeated. It would bring drained shares back.
             return None;
         }
         let is_whole = can_vouch && facts.is_settled(gone.max(Stamp::last_at(dropped)));

@@ -1,4 +1,5 @@
-//! A copy holds what its original holds, even if that is older than its own entry.
+//! A replica holds what its primary holds, even if that is older than the replica's own entry. The same goes for the
+//! target of a slot move and the loader of a snapshot.
 
 use clock::{Stamp, Time};
 
@@ -11,10 +12,11 @@ use crate::{
 };
 
 impl Intake {
-    /// Drops an entry that would win against what the original sends in a whole slot, if the original may have
-    /// forgotten its end.
+    /// Drops an entry that would win against what the primary sends in a whole slot, if the primary may have forgotten
+    /// the write that has ended the entry.
     ///
-    /// Finality: a primary forgets a delete that its replica has missed, and then takes a newcomer's older value.
+    /// Finality: a primary forgets a delete that its replica has missed, and then takes a newcomer's older value. At
+    /// the replica, the deleted value would win by its stamp.
     #[cold]
     pub(super) fn drop_if_ahead(&self, stripe: &mut Stripe, at: Address, key: &[u8], sent: Stamp, kind: Kind) {
         let is_copied = self.source == Source::Original && !self.has_taken && self.whole.contains_key(&at.slot);
@@ -31,10 +33,10 @@ impl Intake {
     }
 }
 
-/// Prepares a copy for a record or a piece that lies behind the frontier.
+/// Prepares a replica for a record or a piece that lies behind the frontier.
 ///
-/// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for
-/// here. Its original has forgotten it already, and then accepted a newcomer's older value.
+/// Agreement: a primary forgets a tombstone or an expired value, and then accepts a newcomer's older value. A replica
+/// that still holds the newer entry would refuse the value. So it forgets such an entry behind the frontier at once.
 #[cold]
 pub(super) fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
     let is_in_the_way = |handle: &Handle| {

@@ -85,7 +85,7 @@ impl Intake {
                     && outcome == Outcome::Stale
                     && stripe.knowledge.is_welcoming()
                 {
-                    // The original may be sending it again for a newcomer, and may fail before that has arrived.
+                    // The primary may be resending the record for a newcomer, and may fail before the newcomer has it.
                     stripe.resends.add(slot, now.wall);
                 }
                 self.last_life = Some(record.stamp);
@@ -223,7 +223,7 @@ impl Intake {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
             (Source::Replica, Outcome::Applied) => !self.is_unsent && may_be_passed(stripe, at.slot, record.stamp),
-            // The same record, returned to the giver of a slot that was copied before.
+            // As above, but the replica has returned the record to the giver of a slot that was already copied here.
             (Source::Original, Outcome::Applied) if self.is_move() => {
                 let origin = record.stamp.origin;
                 let is_own = origin.region() == stripe.origin().region();
@@ -232,7 +232,8 @@ impl Intake {
             (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
                 has_lost_to_forgotten(stripe, at, record.key, record.stamp)
             }
-            // A delete that some regions have forgotten arrives a second time, after a newcomer's value.
+            // Agreement: a delete is forgotten, a newcomer's older value arrives, and the repeated delete ends it here.
+            // Regions that have forgotten the delete would keep the value.
             (Source::Region, Outcome::Applied) => deletes_again,
             _ => false,
         }
@@ -243,7 +244,7 @@ impl Intake {
         if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
             return false;
         }
-        // A copy holds what its original holds.
+        // Agreement: a replica, the target of a slot move or the loader of a snapshot takes all that its source holds.
         self.source == Source::Original && !self.has_taken
             || self.source_seen.as_ref().is_some_and(|(of, seen)| {
                 let is_news = record.stamp.origin != stripe.origin() && stripe.knowledge.is_news(slot, record.stamp);
@@ -253,7 +254,7 @@ impl Intake {
                 let base = stripe.seen().of(slot).base();
                 let is_untold = |to| to > base || to < record.stamp.time;
                 let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
-                // A newcomer's older value has taken its place.
+                // The record was forgotten here, and a newcomer's older value has taken its place.
                 let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
                 let is_wanted = is_news
                     || is_outlived()

@@ -42,7 +42,8 @@ impl Facts<'_> {
         self.here.settings.is_sabotaged(rule)
     }
 
-    /// Returns whether the receiver copies the source, and so holds what the source holds.
+    /// Returns whether the receiver has to hold what the source holds: it is a replica, takes over a slot, or loads a
+    /// snapshot. The merge's comments say "replica" and "primary" for all three. This is not about whole copies.
     pub(crate) fn is_copy(&self) -> bool {
         self.sender.source == Source::Original
     }

@@ -10,10 +10,10 @@ use crate::{
 };
 
 impl Facts<'_> {
-    /// Returns whether the frontier shows that the source has seen a stamp. A copy has the frontier of its original, which
-    /// may have forgotten the stamp.
+    /// Returns whether the frontier shows that the source has seen a stamp. A replica has the frontier of its primary,
+    /// which may have forgotten the stamp.
     pub(crate) fn is_settled(&self, stamp: Stamp) -> bool {
-        // Finality: the frontier has not waited for a region that returns.
+        // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
         stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer)
     }
@@ -41,7 +41,8 @@ impl Facts<'_> {
             // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
             let forgotten = match (is_member, is_forgotten_early) {
                 (true, false) => Time::ZERO,
-                // Agreement: no watermark will cover the last writes of a region that stays away.
+                // Agreement: no watermark will cover the last writes of a dead region, so only the forgotten ones
+                // count. Otherwise a remainder would refuse every whole copy.
                 (true, true) => here.forgotten_of(slot, origin),
                 (false, _) => Time::MAX,
             };
@@ -77,7 +78,8 @@ impl Facts<'_> {
     /// Returns the time up to which the source may have had the writes of an origin.
     pub(super) fn source_has_had(&self, origin: Origin) -> Time {
         let Some(seen) = self.sender.seen else { return Time::MAX };
-        // A write stays: a region starts empty, and restarts before its refill. Its watermarks have a gap.
+        // A write stays: the source's region starts empty, and restarts before its refill. Its watermarks then pass
+        // older writes of its own that it has never had. Those writes would be taken for removed.
         let awaits_refill = self.sender.region == Some(origin.region())
             && seen.at(origin) == Time::ZERO
             && seen.iter().all(|(of, time)| of.region() == origin.region() || time == Time::ZERO);
@@ -94,7 +96,8 @@ impl Facts<'_> {
         let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > ours.at(origin));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
             if is_predecessor(origin) {
-                // Finality: a primary sends a delete and fails, and the source forgets it before the successor connects.
+                // Finality: a primary sends a delete and fails, and the source forgets the delete before the successor
+                // connects. Unless the source counts as ahead, the successor keeps the deleted members.
                 return is_early && !self.is_copy() && time > seen.base() && ours.at(origin) < time.min(until);
             }
             let reached = self.here.known_of(self.slot, origin.region());
@@ -125,7 +128,8 @@ impl Facts<'_> {
 
     /// Returns whether the source has a trace that may stem from a region's write to the key.
     ///
-    /// Finality: a newcomer removes a member, forgets that early, and the source passes on its traces and its watermark.
+    /// Finality: a newcomer removes a member and forgets the removal early. The source relays the newcomer's traces and
+    /// watermark. If the receiver ignored a region that it has never heard, the member would stay.
     fn may_have_trace_of(&self, region: RegionId) -> bool {
         let traces = self.sender.told.map(|told| &told.traces);
         traces.is_some_and(|traces| traces.may_have_members() || traces.has_key(Trace::of_key(self.key), bit(region)))

@@ -12,13 +12,13 @@ use crate::{
 /// What becomes of a write that may be older than a forgotten removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is not older.
+    /// No forgotten removal has ended the write.
     Accepted,
     /// It is lost, as one of the last writes of a failed primary.
     Lost,
     /// A removal of this very member was forgotten, and may be the later change. The member is removed.
     Removed,
-    /// That is unknown, so the collection is incomplete.
+    /// A forgotten removal may or may not have ended the write, so the collection is incomplete.
     Unknown,
 }
 
@@ -48,7 +48,7 @@ impl Facts<'_> {
         }
         let (has_had, region) = (here.has_had(slot, stamp), bit(stamp.origin.region()));
         if has_had && stamp.origin != here.origin() && stamp.time > here.seen().least_of_regions(slot, region) {
-            // It has come without a watermark, before its region was removed.
+            // Finality: the write arrived without a watermark before its region was removed, and has ended here since.
             return Verdict::Removed;
         }
         let settled = if has_had { Stamp::last_at(here.settings.frontier()).min(floor) } else { Stamp::ZERO };
