@@ -33,6 +33,8 @@ pub(super) struct Effects {
     pub(super) now: Duration,
     /// Whether another identity has begun since this was last checked.
     pub(super) has_rejoined: bool,
+    /// The timer that spreads news, while there is none. It would wake an idle node more often than all others together.
+    pub(super) resting: Option<Timer<Identity>>,
     timers: BTreeMap<(Duration, u64), Due>,
     sequence: u64,
     transmits: VecDeque<(NodeId, Bytes)>,
@@ -90,6 +92,7 @@ impl Effects {
     /// Drops foca's timers, because foca has started over.
     pub(super) fn drop_protocol(&mut self) {
         self.retain(|due| !matches!(due, Due::Protocol(_)));
+        self.resting = None;
     }
 }
 

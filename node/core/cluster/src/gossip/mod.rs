@@ -32,8 +32,8 @@
 //!
 //! # How long it takes
 //! In the simulation (`tests.rs`; 4 to 12 nodes, 540 runs, [`GossipOptions::default`]), all survivors suspect a killed
-//! node after 0.54 s at the median, 0.78 s at 90 %, and 1.4 s at most. If one of them sees its connection break, that
-//! takes 0.23 s at the median and 0.46 s at most. A node that was paused for 10 s is not suspected by any other node
+//! node after 0.5 s at the median, 0.75 s at 90 %, and 1.3 s at most. If one of them sees its connection break, that
+//! takes 0.16 s at the median and 0.3 s at most. A node that was paused for 10 s is not suspected by any other node
 //! 0.3 s after it resumes.
 //!
 //! # Methods
@@ -235,6 +235,9 @@ impl Gossip {
         while let Some(due) = self.effects.take_due() {
             match due {
                 Due::Protocol(timer) if self.is_refuted(&timer) => {}
+                Due::Protocol(timer @ Timer::PeriodicGossip(_)) if self.foca.updates_backlog() == 0 => {
+                    self.effects.resting = Some(timer);
+                }
                 // An error here is a probe that was dropped because this process was paused. foca has already recovered
                 // from it.
                 Due::Protocol(timer) => drop(self.foca.handle_timer(timer, &mut self.effects)),
@@ -317,6 +320,10 @@ impl Gossip {
             self.knock();
         }
         self.update_doubts();
+        if let Some(timer) = self.effects.resting.take_if(|_| self.foca.updates_backlog() > 0 && !self.has_left) {
+            // This fails only if a member is longer than a packet.
+            drop(self.foca.handle_timer(timer, &mut self.effects));
+        }
     }
 
     /// If other nodes know an identity of this node that wins over the present one, continues in one that wins over

@@ -3,7 +3,7 @@
 //! Each test runs with many seeds and with 4 to 12 nodes. A failure names the seed; `try_seeds` with that seed alone
 //! replays it. After every event, each test also checks that no node suspects a healthy one.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use foca::{Member, Message};
 use rand::RngExt;
@@ -54,6 +54,20 @@ fn broken_connection_speeds_up_detection_but_proves_nothing() {
         last.push(world.now - killed_at);
     });
     print_spread("all survivors suspect, one having seen a connection break, after", last);
+}
+
+#[test]
+fn idle_node_has_timers_only_for_probes_and_knocks() {
+    try_seeds(|world| {
+        world.run(10 * SECOND);
+        let (node, mut timeouts) = (world.any_node(), BTreeSet::new());
+        for _ in 0..1_000 {
+            world.run(MILLISECOND);
+            timeouts.insert(world.process(node).poll_timeout());
+        }
+        // Two for each of five probes, two knocks, and the first of the next second.
+        assert!(timeouts.len() <= 13, "{timeouts:?}");
+    });
 }
 
 #[test]
