@@ -118,7 +118,8 @@ impl Stamps {
     }
 }
 
-/// The bits of the fields that are written, after those of the single stamps.
+/// The bits of the fields that are written. The first eight are those of the single stamps.
+pub(super) const RESENT: u64 = 1 << 7;
 const EXPIRY: u64 = 1 << 8;
 const ANEW: u64 = 1 << 9;
 const LACKS: u64 = 1 << 10;

@@ -416,6 +416,13 @@ impl<'a> Stored<'a> {
         self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
     }
 
+    /// Returns whether the collection was ever [sent again](Collection::resend), without reading all of its head.
+    #[inline]
+    pub(crate) fn is_resent(&self) -> bool {
+        let is_written = || Reader(self.head_bytes()).number().is_some_and(|fields| fields & head::RESENT != 0);
+        self.large.map_or_else(is_written, |large| large.head.resent > Stamp::ZERO)
+    }
+
     /// Returns the head of a small collection, as it is written.
     fn head_bytes(&self) -> &'a [u8] {
         &self.value[HEAD_AT..][..self.head_length()]

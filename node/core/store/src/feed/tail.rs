@@ -7,6 +7,8 @@
 //!   log, and ends in the present state.
 //! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
+//! - A collection that is sent whole again may hold a recent write of a third region. A scan brings the rest of that
+//!   change.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
 //!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
@@ -26,6 +28,7 @@ use super::{
     lane::Lane,
 };
 use crate::{
+    collection::{Head, Stored},
     limits::{
         FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
     },
@@ -42,6 +45,8 @@ struct Hold<'a, E> {
     seen: &'a SeenTable,
     /// See [`Lane::overlap`].
     overlap: Option<Time>,
+    /// Whether the consumer is another region, and there are more.
+    has_third: bool,
     emit: E,
     /// The items that were examined.
     looks: usize,
@@ -64,7 +69,8 @@ impl Lane {
         if self.position < stripe.log.start() {
             self.skip_lost(stripe, context, seen);
         }
-        let mut hold = Hold { stripe, context, seen, overlap: self.overlap, emit, looks: 0, bytes: 0 };
+        let has_third = context.other_region().is_some() && stripe.settings.peers().count_ones() > 1;
+        let mut hold = Hold { stripe, context, seen, overlap: self.overlap, has_third, emit, looks: 0, bytes: 0 };
         let mut change_end = self.position;
         while let Some(item) = stripe.log.item(self.position).filter(|_| hold.has_room(self.position < change_end)) {
             let position = self.position;
@@ -173,7 +179,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             if entry.is_collection() {
-                if self.stripe.is_traced(item) {
+                if self.stripe.is_traced(item) || self.would_divide(at.slot, entry, stamp) {
                     return;
                 }
                 self.send_recent(at.slot, entry, self.earliest(at.slot, item, position), position);
@@ -183,6 +189,27 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             is_current = true;
         });
         is_current
+    }
+
+    /// Returns whether a collection is sent whole again for a stamp, and may bring a part of a third region's change.
+    #[inline(always)]
+    fn would_divide(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
+        let stored = self.has_third.then(|| self.stripe.stored(entry)).flatten().filter(Stored::is_resent);
+        stored.is_some_and(|stored| self.has_joint_foreign_write(slot, entry.key(), &stored.head(), stamp))
+    }
+
+    #[cold]
+    fn has_joint_foreign_write(&self, slot: Slot, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+        let (stripe, table) = (self.stripe, self.stripe.table(slot));
+        let is_on_its_way = |write: &Stamp| self.is_foreign(slot, *write) && write.time > stripe.settings.frontier();
+        let has_others = |write: Stamp| {
+            let mut entries = table.handles().map(|handle| Entry::at(&stripe.heap, handle));
+            entries.any(|other| other.newest() >= write && !other.is_fill() && other.key() != key)
+        };
+        // A large slot is too costly to search for each copy.
+        stamp <= head.resent
+            && table.len() < SCAN_ENTRIES_PER_HOLD
+            && head.latest.iter().filter(is_on_its_way).min().is_some_and(has_others)
     }
 
     /// Returns how far the run of a slot has to go so that it ends in a state that the slot had.
@@ -226,7 +253,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                         && records.any(|entry| self.is_foreign(slot, entry.newest()))
                 };
                 let is_forgotten = || stripe.is_forgotten(item) || is_news && stripe.is_traced(item);
-                (!is_current || is_news) && is_forgotten() || !is_current && is_news && is_overwritten()
+                let would_divide = || stripe.entries_at(at).any(|entry| self.would_divide(slot, entry, item.stamp()));
+                (!is_current || is_news) && is_forgotten()
+                    || is_news && (!is_current && is_overwritten() || self.has_third && would_divide())
             }
             Subject::Fill(at) => is_news && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),

@@ -3,6 +3,7 @@
 use node_store::{EvictionPolicy, Store};
 
 use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle};
+use crate::support::nodes::transact;
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
@@ -94,4 +95,19 @@ fn relay_sends_a_change_with_the_write_that_has_won_against_a_part_of_it() {
     [&africa, &asia].into_iter().for_each(|region| Link::new(region, &eu, 12).flow(12));
     link.flow(13);
     assert_eq!(run(&us, "MGET {t}a {t}b", 13), ["new", "newest"]);
+}
+
+#[test]
+fn copy_that_answers_a_remainder_brings_a_third_region_the_rest_of_its_change() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    transact(&eu, &["INCRBY {t}a 10", "DECRBY {t}b 10"], 1);
+    settle(&[&us, &eu, &asia], 2);
+    let mut link = Link::new(&eu, &us, 4);
+    link.flow(4);
+    evict(&asia, "{t}a", 5);
+    transact(&asia, &["INCR {t}a", "DECR {t}b"], 10);
+    Link::new(&asia, &eu, 11).flow(11);
+    link.flow(12);
+    assert_eq!(run(&us, "MGET {t}a {t}b", 12), ["11", "-11"]);
 }
