@@ -8,7 +8,7 @@
 //! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
 //! - A collection that is sent whole again may hold a recent write of a third region. A scan brings the rest of that
-//!   change.
+//!   change. It also brings the traces that belong to a remainder.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
 //!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
@@ -28,12 +28,12 @@ use super::{
     lane::Lane,
 };
 use crate::{
-    collection::{Head, Stored},
+    collection::Head,
     limits::{
         FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
     },
     memory::{Entry, Item, LogPosition, Subject},
-    progress::SeenTable,
+    progress::{SeenTable, Trace, Traces},
     records::{Sabotage, bit},
     stripe::{News, Stripe},
 };
@@ -179,7 +179,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             if entry.is_collection() {
-                if self.stripe.is_traced(item) || self.would_divide(at.slot, entry, stamp) {
+                if self.stripe.is_traced(item) || self.needs_slot(at.slot, entry, stamp) {
                     return;
                 }
                 self.send_recent(at.slot, entry, self.earliest(at.slot, item, position), position);
@@ -191,15 +191,18 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         is_current
     }
 
-    /// Returns whether a collection is sent whole again for a stamp, and may bring a part of a third region's change.
+    /// Returns whether a stamp asks for a whole copy of a collection that is safe only with more of its slot.
     #[inline(always)]
-    fn would_divide(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
-        let stored = self.has_third.then(|| self.stripe.stored(entry)).flatten().filter(Stored::is_resent);
-        stored.is_some_and(|stored| self.has_joint_foreign_write(slot, entry.key(), &stored.head(), stamp))
+    fn needs_slot(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
+        let Some(stored) = self.has_third.then(|| self.stripe.stored(entry)).flatten() else { return false };
+        let traces = self.stripe.knowledge.traces(slot);
+        traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp))
+            || stored.is_resent() && self.would_divide(slot, entry.key(), &stored.head(), stamp)
     }
 
+    /// Returns whether a collection that is sent again may bring a part of a third region's change.
     #[cold]
-    fn has_joint_foreign_write(&self, slot: Slot, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+    fn would_divide(&self, slot: Slot, key: &[u8], head: &Head, stamp: Stamp) -> bool {
         let (stripe, table) = (self.stripe, self.stripe.table(slot));
         let is_on_its_way = |write: &Stamp| self.is_foreign(slot, *write) && write.time > stripe.settings.frontier();
         let has_others = |write: Stamp| {
@@ -253,9 +256,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                         && records.any(|entry| self.is_foreign(slot, entry.newest()))
                 };
                 let is_forgotten = || stripe.is_forgotten(item) || is_news && stripe.is_traced(item);
-                let would_divide = || stripe.entries_at(at).any(|entry| self.would_divide(slot, entry, item.stamp()));
+                let needs_slot = || stripe.entries_at(at).any(|entry| self.needs_slot(slot, entry, item.stamp()));
                 (!is_current || is_news) && is_forgotten()
-                    || is_news && (!is_current && is_overwritten() || self.has_third && would_divide())
+                    || is_news && (!is_current && is_overwritten() || self.has_third && needs_slot())
             }
             Subject::Fill(at) => is_news && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),
@@ -356,6 +359,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             self.bytes += self.context.emit_if_expired(self.stripe, slot, entry, seen, &mut self.emit);
         }
     }
+}
+
+/// Returns whether a stamp begins or resends the remainder of a key that has a trace.
+///
+/// A write stays: the trace says which region wrote what was forgotten. Without it, a consumer that is behind any region
+/// would doubt its members.
+#[cold]
+fn needs_traces(traces: &Traces, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+    head.is_partial() && stamp <= head.born.max(head.resent) && traces.has_key(Trace::of_key(key), u64::MAX)
 }
 
 /// Returns whether two items name writes of one origin to one address, in this order.

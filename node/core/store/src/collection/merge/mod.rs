@@ -89,6 +89,12 @@ impl Collection {
     fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
         if merged.doubted > Time::ZERO {
             self.drop_in_doubt(merged.doubted, piece.head.gone);
+            // A write stays: the source has evicted a write that has not come here, and relays its watermark. If this
+            // remainder left out less than the source's, its copy would remove that write everywhere.
+            let dropped = self.head.dropped_by(&piece.head);
+            if !facts.has_all_until(dropped) && !self.members.has_any_until(dropped) {
+                self.head.lost = self.head.lost.max(dropped);
+            }
             if facts.is_copy() && piece.shape == self.members.shape {
                 self.restore(piece);
             }

@@ -3,7 +3,7 @@
 use node_store::{EvictionPolicy, Store};
 
 use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle};
-use crate::support::nodes::transact;
+use crate::support::nodes::{settle_and_ask, transact};
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
@@ -110,4 +110,22 @@ fn copy_that_answers_a_remainder_brings_a_third_region_the_rest_of_its_change() 
     Link::new(&asia, &eu, 11).flow(11);
     link.flow(12);
     assert_eq!(run(&us, "MGET {t}a {t}b", 12), ["11", "-11"]);
+}
+
+#[test]
+fn region_that_doubts_its_members_still_lacks_all_that_a_relayed_remainder_leaves_out() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    run(&us, "SADD {t}k a", 5);
+    Link::new(&us, &asia, 5).flow(5);
+    run(&us, "SADD {t}k b", 7);
+    Link::new(&us, &eu, 7).flow(7);
+    evict(&eu, "{t}k", 8);
+    forget_early(&eu, 8);
+    run(&eu, "SADD {t}k c", 9);
+    Link::new(&eu, &us, 9).flow(9);
+    relay(&eu, &asia, &us, 10).flow(10);
+    Link::new(&asia, &us, 11).flow(11);
+    let ms = settle_and_ask(&[&us, &eu, &asia], 12);
+    assert_eq!([&us, &eu, &asia].map(|region| members(region, ms)), [["a", "b", "c"]; 3]);
 }
