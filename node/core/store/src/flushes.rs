@@ -71,7 +71,7 @@ impl Flushes {
         self.version
     }
 
-    /// Returns the flushes of the databases whose stamps have changed since `version`, by runs of slots.
+    /// Returns the flushes of the databases with a new stamp since `version`, by runs of slots.
     pub(crate) fn since(&self, version: u64) -> impl Iterator<Item = (SlotRange, Flush)> {
         let changed = self.latest.iter().filter(move |latest| latest.version > version);
         changed.flat_map(|latest| {

@@ -66,7 +66,7 @@ pub struct Settings {
     hidden_bytes: Apart<AtomicUsize>,
     /// How many slots may hold values that a flush has ended.
     pub(crate) sweeping: AtomicUsize,
-    /// How many keys are noted whose values this node lacks.
+    /// How many keys this node has noted as lacking.
     pub(crate) lacking: AtomicUsize,
     /// Whether another node is about to take slots over.
     is_leaving: AtomicBool,
