@@ -5,7 +5,7 @@
 //! - [`Purpose::Follow`]: a primary feeds everything to a replica, for as long as both keep their roles. The feed
 //!   starts again whenever either node [drops](Drops) slots.
 //! - [`Purpose::Return`]: a node that starts to follow a new primary first sends it the records that it lacks, of
-//!   origins that have ended. This recovers writes that the former primary had acknowledged and its successor had not
+//!   all regions. This recovers writes that the former primary had acknowledged and its successor had not
 //!   received. For each slot in which it returned something, the replica then reports that it has seen nothing: the
 //!   primary may have refused a record below its floor, and then the replica has to remove that record as well.
 //! - [`Purpose::Move`]: a primary feeds slots to the primary of the shard that they move to, until the map says that

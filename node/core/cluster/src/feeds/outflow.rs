@@ -49,8 +49,7 @@ impl Outflow {
 
     /// Creates the feed to `consumer`, which has `seen` this much. `is_clone` says that it never had a full copy.
     ///
-    /// Every feed includes records of ended origins that have arrived here. Those are the records that a replica
-    /// returns. It cannot return fills, since its primary may have had a delete of their keys meanwhile.
+    /// A replica cannot return fills, since its primary may have had a delete of their keys meanwhile.
     pub fn begin_feed(
         &mut self,
         store: &Store,
@@ -68,7 +67,7 @@ impl Outflow {
                 let dropped = store.drop_unseen_fills(consumer, &seen);
                 host.progress().record_unsure(&dropped);
                 seen.join_table(&self.acknowledged);
-                Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen)
+                Feed::of_returned(store, consumer, seen)
             }
         }
     }

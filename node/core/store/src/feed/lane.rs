@@ -213,6 +213,14 @@ impl Lane {
         }
     }
 
+    /// Queues the slots with records that have arrived here and not at the consumer, of origins accepted by `is_sent`.
+    pub(super) fn queue_heard(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
+        let (heard, minima) = (stripe.knowledge.heard(), seen.minima_in(stripe.slots()));
+        for origin in heard.origins().filter(|origin| is_sent(*origin)) {
+            self.queue_newer(heard, seen, &minima, origin, |_| true);
+        }
+    }
+
     /// Queues the slots for which the ring has dropped items that the consumer lacks, of origins accepted by `is_sent`.
     pub(super) fn queue_lost(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
         for (origin, lost) in stripe.log.lost().iter().filter(|(origin, _)| is_sent(*origin)) {

@@ -46,6 +46,19 @@ impl Feed {
         feed
     }
 
+    /// Sends a replica's new `primary` all records that it has not `seen`.
+    ///
+    /// Agreement: a write of another region reaches one replica, another replica is promoted, and the writer fails
+    /// before it has sent the write again. So the writes of origins that still speak are returned too.
+    pub fn of_returned(store: &Store, primary: Origin, seen: SeenTable) -> Self {
+        let own = store.origin().region();
+        let mut feed = Self::resume(store, Scope::Region(own), primary, seen);
+        for (index, lane) in feed.lanes.iter_mut().enumerate() {
+            lane.queue_heard(&store.lock(index), |origin| origin.region() != own, &feed.seen);
+        }
+        feed
+    }
+
     /// Sets the regions whose records are carried because the consumer cannot hear them itself. Records that the
     /// consumer lacks are sent, from the log if it still holds them.
     ///
@@ -114,10 +127,7 @@ impl Feed {
                 let unseen = feed.seen.runs_in(&wanted, own).filter(|(_, seen)| *seen <= birth);
                 unseen.flat_map(|(slots, _)| slots.iter()).for_each(|slot| lane.queue(slot));
             }
-            let minima = feed.seen.minima_in(slots);
-            for origin in stripe.knowledge.heard().origins().filter(|origin| !is_stamped_by(consumer, *origin)) {
-                lane.queue_newer(stripe.knowledge.heard(), &feed.seen, &minima, origin, |_| true);
-            }
+            lane.queue_heard(&stripe, |origin| !is_stamped_by(consumer, origin), &feed.seen);
             if lane.queued.len() == slots.count() {
                 // The scans send everything that the log names.
                 lane.position = stripe.log.end();

@@ -49,6 +49,27 @@ fn writes_of_another_region_that_a_former_primary_returns() {
 }
 
 #[test]
+fn write_of_another_region_that_only_a_replica_has() {
+    let [former, eu] = [1, 2].map(|id| node(id, 2, 100));
+    settle(&[&former, &eu], 2);
+    let [next, other] = [(); 2].map(|()| replica_of(&former));
+    for replica in [&other, &next] {
+        replica.update_matrix(|matrix| matrix.set_member(region(2), true));
+        Link::new(&former, replica, 4).flow(4);
+    }
+    run(&eu, "SET {t}k v", 5);
+    Link::new(&eu, &former, 6).flow(6);
+    assert!(!Link::new(&former, &other, 6).step(at_ms(6), 1, || {}), "the watermark comes after the record");
+    next.begin_incarnation(origin(1, 1), at_ms(7).wall, at_ms(7).wall);
+    other.follow(next.origin(), Time::ZERO);
+    let mut back = Link::new(&other, &next, 9);
+    back.feed = Feed::of_returned(&other, next.origin(), next.seen_table_at_home(at_ms(9)));
+    back.intake = Intake::of_returned(the_slot());
+    back.flow(9);
+    assert_eq!(run(&next, "EXISTS {t}k", 10), [":1"]);
+}
+
+#[test]
 fn patch_and_its_fold_that_arrive_again_after_a_forgotten_delete() {
     let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
     let mut items = Vec::new();
