@@ -4,8 +4,7 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `patterns`, `homes`, `warm`, `linked`, `snapshots`,
-//! `overtaking`, `busy` or `pressed`.
+//! The kind is one of [`WorldOptions::KINDS`]. With a suffix such as `-x4`, clients take four times as many steps.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
@@ -16,46 +15,17 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 13] = [
-    "calm",
-    "stormy",
-    "collections",
-    "streams",
-    "fields",
-    "patterns",
-    "homes",
-    "warm",
-    "linked",
-    "snapshots",
-    "overtaking",
-    "busy",
-    "pressed",
-];
-
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
     let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
-    let kind = KINDS.into_iter().find(|kind| words.get(2).is_some_and(|word| word == kind));
+    let kind = words.get(2).filter(|kind| WorldOptions::of_kind(kind, 0).is_some());
     let (Some(first), Some(count), Some(kind)) = (number(0), number(1), kind) else {
-        eprintln!("usage: sweep FIRST COUNT {} [ORACLE [KEY]]", KINDS.join("|"));
+        eprintln!("usage: sweep FIRST COUNT {} [ORACLE [KEY]]", WorldOptions::KINDS.map(|(name, _)| name).join("|"));
         return ExitCode::from(2);
     };
     let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
     let only = only.filter(|name| *name != "all");
-    let options = |seed| match kind {
-        "collections" => WorldOptions { only, ..WorldOptions::with_collections(seed) },
-        "streams" => WorldOptions { only, ..WorldOptions::with_streams(seed) },
-        "fields" => WorldOptions { only, ..WorldOptions::with_fields(seed) },
-        "patterns" => WorldOptions { only, ..WorldOptions::with_patterns(seed) },
-        "homes" => WorldOptions { only, ..WorldOptions::with_homes(seed) },
-        "warm" => WorldOptions { only, ..WorldOptions::with_warm_restarts(seed) },
-        "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
-        "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },
-        "overtaking" => WorldOptions { only, ..WorldOptions::with_overtaking(seed) },
-        "busy" => WorldOptions { only, ..WorldOptions::with_busy_feeds(seed) },
-        "pressed" => WorldOptions { only, ..WorldOptions::with_pressure(seed) },
-        _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
-    };
+    let options = |seed| WorldOptions { only, ..WorldOptions::of_kind(kind, seed).expect("the kind was checked") };
     if count == 0 {
         let mut world = World::new(WorldOptions { is_traced: true, watched, ..options(first) });
         let verdict = world.run().map_or_else(|wrong| wrong, |verdict| format!("{verdict:?}"));

@@ -129,7 +129,7 @@ pub(super) fn draw_load(random: &mut Pcg64Mcg, options: &WorldOptions) -> Load {
     let (fill, reach) =
         [(0, 0), (usual.fill, 0), (usual.fill, usual.reach), (usual.fill, usual.reach)][random.random_range(0..4)];
     Load {
-        rate: RATE,
+        rate: RATE * options.crowding,
         keys: SLOTS,
         value_size: Size::bytes(0),
         ttl: Duration::from_millis(random.random_range(100..1_500)) * pace,

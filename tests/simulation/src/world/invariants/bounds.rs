@@ -23,7 +23,8 @@ impl World {
         let branches = self.splits.values().flat_map(|split| split.split.branches().map(Branch::sender));
         let mut in_flight = streams.chain(branches).map(|sender| (sender.in_flight_bytes(), sender.newest_bytes()));
         let more = if self.options.has_collections { PIECES_MORE } else { BATCH_MORE };
-        match in_flight.find(|(all, newest)| all - newest >= WINDOW_BYTES || *all > WINDOW_BYTES + BATCH_BYTES + more) {
+        let [window, more] = [WINDOW_BYTES, more].map(|bytes| self.options.crowded(bytes));
+        match in_flight.find(|(all, newest)| all - newest >= window || *all > window + BATCH_BYTES + more) {
             Some((all, newest)) => {
                 Err(format!("{all} bytes are in flight on one stream, {newest} in its last batches"))
             }
