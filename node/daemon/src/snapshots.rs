@@ -165,7 +165,9 @@ impl Found {
             outcomes
                 .into_iter()
                 .try_for_each(|outcome| outcome.map_err(|_| io::Error::other("a thread has panicked"))?)
-        })
+        })?;
+        self.header.finish(&server.store);
+        Ok(())
     }
 }
 

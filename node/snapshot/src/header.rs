@@ -25,6 +25,8 @@ pub struct Header {
     pub stop: Option<Time>,
     /// Whether other regions may have had its keys.
     pub is_linked: bool,
+    /// The regions that its progress covers, with one bit for each id. Versions before 0.4.0 do not say.
+    pub peers: Option<u64>,
     /// Its place in the history of a shard, if a node of a cluster has written it.
     pub place: Option<Place>,
 }
@@ -80,6 +82,8 @@ struct Stored {
     #[serde(default)]
     is_linked: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    peers: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     place: Option<Place>,
 }
 
@@ -89,7 +93,8 @@ impl Header {
         let (own, matrix, is_linked) = (store.origin(), store.matrix(), store.settings().has_known_peers());
         let source = matrix.speakers(own.region()).next().map_or(own, |(origin, _)| origin);
         let source = if own.incarnation() == Incarnation::UNBORN { source } else { own };
-        Self { source, birth: matrix.birth(source), began, stop: stop.map(|state| state.mark), is_linked, place }
+        let (stop, peers) = (stop.map(|state| state.mark), Some(store.settled_peers()));
+        Self { source, birth: matrix.birth(source), began, stop, is_linked, peers, place }
     }
 
     /// Returns what the cluster has to know, if this is the snapshot of one of its nodes.
@@ -150,16 +155,21 @@ impl Header {
         store.follow(self.source, self.birth);
     }
 
+    /// Ends a load. Regions that were added since the snapshot was written may have writes that it counts as seen.
+    pub fn finish(&self, store: &Store) {
+        self.peers.into_iter().for_each(|peers| store.welcome_all_but(peers, self.began));
+    }
+
     /// Returns the payload of the first block.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { source, birth, began, stop, is_linked, place } = self.clone();
-        let stored = Stored { source: source.bits(), birth, began, stop, is_linked, place };
+        let Self { source, birth, began, stop, is_linked, peers, place } = self.clone();
+        let stored = Stored { source: source.bits(), birth, began, stop, is_linked, peers, place };
         rmp_serde::to_vec_named(&stored).expect("numbers can be written to memory")
     }
 
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
-        let Stored { source, birth, began, stop, is_linked, place } = rmp_serde::from_slice(payload).ok()?;
+        let Stored { source, birth, began, stop, is_linked, peers, place } = rmp_serde::from_slice(payload).ok()?;
         let source = Origin::from_bits(source).ok().filter(|source| source.incarnation() != Incarnation::UNBORN)?;
-        Some(Self { source, birth, began, stop, is_linked, place })
+        Some(Self { source, birth, began, stop, is_linked, peers, place })
     }
 }

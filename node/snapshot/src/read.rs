@@ -121,12 +121,13 @@ impl<R: Read> Reader<R> {
         Ok(())
     }
 
-    /// Loads all parts on this thread, into a store that the header has [prepared](Header::prepare).
+    /// Loads all parts on this thread, into an empty store.
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn load(self, store: &Store, now: Now) -> Result<(), ReadError> {
-        self.apply(Loader::all(), store, now)
+    pub fn load(self, header: &Header, store: &Store, now: Now) -> Result<(), ReadError> {
+        header.prepare(store);
+        self.apply(Loader::all(), store, now).inspect(|()| header.finish(store))
     }
 
     /// Applies all parts on this thread, with these loaders.

@@ -39,8 +39,7 @@ pub fn snapshots(bytes: &[u8]) {
 fn load(file: &[u8]) {
     let Ok((reader, header)) = Reader::open(file, file.len() as u64) else { return };
     let store = store(Origin::new(header.source.region(), Incarnation::UNBORN));
-    header.prepare(&store);
-    if reader.load(&store, NOW).is_ok() {
+    if reader.load(&header, &store, NOW).is_ok() {
         store.begin_incarnation(
             Origin::new(header.source.region(), header.source.incarnation().next()),
             NOW.wall,
@@ -80,6 +79,7 @@ fn header() -> Header {
         began: NOW.wall,
         stop: Some(NOW.wall),
         is_linked: false,
+        peers: Some(4),
         place: None,
     }
 }

@@ -75,8 +75,7 @@ impl Region {
         let start = Start { region: self.make.id, state, unserved: None, node: None, has_peers, accepts_loss };
         header.check(&start).ok()?;
         if self.make.broken != Some(Broken::LoadsNoSnapshot) {
-            header.prepare(store);
-            reader.load(store, now).expect("the disk damages nothing");
+            reader.load(&header, store, now).expect("the disk damages nothing");
         }
         Some(header.is_final(&start))
     }

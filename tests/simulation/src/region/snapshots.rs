@@ -84,8 +84,7 @@ impl Region {
         let (process, (reader, header)) = (&mut self.processes[index], open(&self.snapshots[&index]));
         let (store, now) = (&process.store, process.clock.at(self.now));
         let read = || {
-            header.prepare(store);
-            reader.load(store, now).expect("the disk damages nothing");
+            reader.load(&header, store, now).expect("the disk damages nothing");
             Ok::<_, Infallible>(())
         };
         let Ok(outcome) = Warm::load(store, map, (&mut process.progress, process.sequencer.transfers_mut()), read);

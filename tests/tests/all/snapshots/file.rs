@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use clock::{Incarnation, Now, Origin, RegionId, State, Time};
 use meridian_tests::Seed;
 use node_cluster::{Id, NodeId};
+use node_protocol::slot::SlotRange;
 use node_store::{Feed, Intake, Polled, Scope, Seen, Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -83,6 +84,24 @@ fn block_that_claims_a_huge_size_is_refused_before_it_is_read() -> Result<()> {
 fn file_of_version_1_is_loaded() -> Result<()> {
     let store = load(VERSION_1)?;
     ensure!(store.census().values == 7, "it has {} keys", store.census().values);
+    Ok(())
+}
+
+#[test]
+fn snapshot_counts_nothing_as_seen_of_a_region_that_was_added_since() -> Result<()> {
+    let (saved, mut file, peer) = (store(Incarnation::FIRST, 16), Vec::new(), RegionId::new(2)?);
+    let (unlisted, base) = (Origin::new(RegionId::MIN, Incarnation::UNBORN), NOW.wall.before(Duration::from_secs(9)));
+    (0..saved.stripes()).for_each(|index| saved.lock(index).advance_seen(&SlotRange::ALL, unlisted, base));
+    let mut writer = Writer::begin(&saved, &Header::of(&saved, NOW.wall, None, None), &mut file);
+    while !writer.poll(&saved, NOW, &mut file)? {}
+    writer.finish(NOW, &mut file);
+    for (peers, expected) in [(vec![], base), (vec![peer], Time::ZERO)] {
+        let options =
+            StoreOptions { origin: unlisted, start: Time::ZERO, peers, stripes: 2, log_records: 16, hash_seed: 7 };
+        let (store, (reader, header)) = (Store::new(&options), Reader::open(&file[..], file.len() as u64)?);
+        reader.load(&header, &store, NOW)?;
+        assert_eq!(store.seen_minima(NOW).at(Origin::new(peer, Incarnation::FIRST)), expected);
+    }
     Ok(())
 }
 
@@ -182,8 +201,7 @@ fn verify(file: &[u8]) -> Result<(), ReadError> {
 
 fn load(file: &[u8]) -> Result<Store, ReadError> {
     let (store, (reader, header)) = (store(Incarnation::UNBORN, 16), Reader::open(file, file.len() as u64)?);
-    header.prepare(&store);
-    reader.load(&store, NOW)?;
+    reader.load(&header, &store, NOW)?;
     Ok(store)
 }
 

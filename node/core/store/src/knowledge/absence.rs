@@ -70,7 +70,7 @@ impl Knowledge {
     /// Returns a time up to which the region that was removed last has seen everything, while it may be expected back.
     #[inline]
     fn listed_since(&self) -> Option<Time> {
-        let is_returning = || self.welcomed & self.settings.former_peers() != 0 && self.is_welcoming();
+        let is_returning = || self.newcomers() & self.settings.former_peers() != 0;
         let since = (self.settings.has_absent_peers() || is_returning()).then(|| self.settings.absent_since())?;
         (self.settings.frontier() < since.after(ABSENCE_LISTED_MAX)).then_some(since)
     }

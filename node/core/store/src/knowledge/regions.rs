@@ -104,13 +104,18 @@ impl Knowledge {
 
     /// Returns whether other regions may have forgotten deletes without waiting for the writes of `region`.
     pub(crate) fn is_newcomer(&self, slot: Slot, region: RegionId) -> bool {
-        self.known_of(slot, region) == Time::ZERO || self.is_welcoming() && self.welcomed & bit(region) != 0
+        self.known_of(slot, region) == Time::ZERO || self.newcomers() & bit(region) != 0
+    }
+
+    /// Returns the regions that were just added, with one bit for each id.
+    pub(crate) fn newcomers(&self) -> u64 {
+        if self.is_welcoming() { self.welcomed } else { 0 }
     }
 
     /// Counts the `added` regions as newcomers until the frontier has passed `until`. Neither the base nor the frontier
     /// so far says anything about them.
     pub(crate) fn welcome(&mut self, added: u64, until: Time) {
-        self.welcomed = added | if self.is_welcoming() { self.welcomed } else { 0 };
+        self.welcomed = added | self.newcomers();
         self.welcomes_until = Some(until);
         self.note_unsent(Time::ZERO);
         if self.seen.base_maximum() > Time::ZERO {

@@ -72,6 +72,19 @@ impl Store {
         (0..self.stripes()).for_each(|index| self.lock(index).knowledge.welcome(added, until));
     }
 
+    /// Returns the peers that are no newcomers, with one bit for each id.
+    pub fn settled_peers(&self) -> u64 {
+        self.settings.peers() & !self.lock(0).knowledge.newcomers()
+    }
+
+    /// Treats all peers as just added, except those that were [`settled`](Self::settled_peers) at the time `then`.
+    pub fn welcome_all_but(&self, settled: u64, then: Time) {
+        let added = self.settings.peers() & !settled;
+        if added != 0 {
+            self.welcome(added, then.after(self.matrix().forgetting().after));
+        }
+    }
+
     /// Lowers the base to `limit` at most: another region may have more records of unlisted origins than was known.
     pub(super) fn lower_base(&self, limit: Time) {
         self.settings.lower_exchanged(limit);
