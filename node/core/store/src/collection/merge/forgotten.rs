@@ -34,17 +34,23 @@ impl Collection {
     /// A write stays: a dropped collection has the floor of its slot as its `gone`. That floor must not pass to a
     /// complete collection. Otherwise a node that lacks a member without knowing it would remove the member everywhere.
     pub(super) fn take_floor(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
+        let is_only_part = self.is_only_part(piece, facts);
         let (head, sent) = (&mut self.head, &piece.head);
         let is_known = || head.gone.time <= head.lost || facts.source_is_as_current(Time::ZERO, head.gone);
         if adopts && sent.dropped == Time::ZERO && sent.gone < head.gone && is_known() {
             head.gone = sent.gone;
         }
-        let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(sent.gone.time);
-        if sent.gone > head.gone && !(sent.dropped > Time::ZERO && !head.is_partial() && has_all_removals()) {
+        if sent.gone > head.gone && !is_only_part {
             // Agreement: earlier pieces may have dropped members, which the replicas of this node still hold.
             merged.is_regained |= !piece.begins_copy();
             head.gone = sent.gone;
         }
+    }
+
+    /// Returns whether a piece is a remainder of this complete collection, and all its removals have arrived here.
+    fn is_only_part(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
+        let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(piece.head.gone.time);
+        piece.head.dropped > Time::ZERO && !self.head.is_partial() && has_all_removals()
     }
 
     /// Returns whether a removal that was forgotten up to `gone` may have ended a member that is here.
@@ -103,7 +109,10 @@ impl Collection {
     ) {
         let mirrors = self.mirrors(piece, facts);
         let gone = piece.head.gone.max(if mirrors { self.head.written() } else { Stamp::ZERO });
-        if !self.may_have_removed(gone) {
+        // A write stays: the key expires at the source, this region extends it by a slower clock, and the source begins
+        // a remainder. The members that it lacks were never removed.
+        let is_extended = || self.head.expiry_stamp > Stamp::ZERO && !facts.source_has_seen(self.head.expiry_stamp);
+        if !self.may_have_removed(gone) || self.is_only_part(piece, facts) && is_extended() {
             return;
         }
         let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());

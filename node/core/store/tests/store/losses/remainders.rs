@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use clock::{Stamp, Time};
 use node_store::{Asker, EvictionPolicy, Store, Vocabulary, limits::KEPT_CHANGE_BYTES_MAX};
 
-use super::{Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, tend};
+use super::{
+    Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, settle_first, tend,
+};
 use crate::support::{at_ms, nodes::transact};
 
 /// Returns three regions that hold what these commands write.
@@ -263,4 +265,23 @@ fn increments_after_a_lost_write_stay_although_an_earlier_one_was_drained() {
     (11..14).for_each(|ms| _ = run(us, "HINCRBY h n 1", ms));
     let ms = settle_and_ask(&regions.each_ref(), settle_and_ask(&regions.each_ref(), 20));
     assert_eq!(regions.each_ref().map(|store| run(store, "HGET h n", ms)), [["3"]; 3]);
+}
+
+#[test]
+fn remainder_of_an_expired_key_leaves_no_gap_where_a_slower_clock_has_extended_it() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+    settle(&[&us, &eu], 0);
+    run(&eu, "SADD {t}k a", 5);
+    run(&eu, "SADD {t}other x", 6);
+    run(&eu, "SADD {t}k b", 7);
+    run(&eu, "PEXPIRE {t}k 100", 7);
+    settle(&[&us, &eu], 8);
+    evict(&us, "{t}other", 20);
+    settle_first(&us, &eu, 110);
+    assert_eq!(run(&us, "EXISTS {t}k", 113), [":0"]);
+    assert_eq!(run(&eu, "PEXPIRE {t}k 100000", 100), [":1"]);
+    run(&us, "SADD {t}k c", 114);
+    Link::new(&us, &eu, 115).flow(115);
+    let ms = settle_and_ask(&[&us, &eu], 116);
+    assert_eq!([&us, &eu].map(|region| members(region, ms)), [["a", "b", "c"]; 2]);
 }
