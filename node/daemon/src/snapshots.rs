@@ -166,7 +166,7 @@ impl Found {
                 .into_iter()
                 .try_for_each(|outcome| outcome.map_err(|_| io::Error::other("a thread has panicked"))?)
         })?;
-        self.header.finish(&server.store);
+        self.header.finish(&server.store, server.clock.now().wall);
         Ok(())
     }
 }

@@ -155,9 +155,9 @@ impl Header {
         store.follow(self.source, self.birth);
     }
 
-    /// Ends a load. Regions that were added since the snapshot was written may have writes that it counts as seen.
-    pub fn finish(&self, store: &Store) {
-        self.peers.into_iter().for_each(|peers| store.welcome_all_but(peers, self.began));
+    /// Ends a load or a merge. Regions that were added since the snapshot was written may have writes that it counts as seen.
+    pub fn finish(&self, store: &Store, now: Time) {
+        store.welcome_all_but(self.peers.unwrap_or(if self.is_linked { u64::MAX } else { 0 }), now);
     }
 
     /// Returns the payload of the first block.

@@ -127,7 +127,7 @@ impl<R: Read> Reader<R> {
     /// [`ReadError`].
     pub fn load(self, header: &Header, store: &Store, now: Now) -> Result<(), ReadError> {
         header.prepare(store);
-        self.apply(Loader::all(), store, now).inspect(|()| header.finish(store))
+        self.apply(Loader::all(), store, now).inspect(|()| header.finish(store, now.wall))
     }
 
     /// Applies all parts on this thread, with these loaders.

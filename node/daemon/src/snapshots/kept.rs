@@ -161,6 +161,7 @@ fn merge_file(file: &Path, server: &Server) -> Result<Result<(), Unfit>, ReadErr
     while let Some(block) = reader.next_block()?.filter(|_| leads(server)) {
         loaders[block.part()].apply(&block, store, server.clock.now())?;
     }
+    header.finish(store, server.clock.now().wall);
     Ok(Ok(()))
 }
 

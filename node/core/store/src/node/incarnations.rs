@@ -77,11 +77,11 @@ impl Store {
         self.settings.peers() & !self.lock(0).knowledge.newcomers()
     }
 
-    /// Treats all peers as just added, except those that were [`settled`](Self::settled_peers) at the time `then`.
-    pub fn welcome_all_but(&self, settled: u64, then: Time) {
+    /// Treats all peers as just added, except those that a snapshot names as [`settled`](Self::settled_peers).
+    pub fn welcome_all_but(&self, settled: u64, now: Time) {
         let added = self.settings.peers() & !settled;
         if added != 0 {
-            self.welcome(added, then.after(self.matrix().forgetting().after));
+            self.welcome(added, now.after(self.matrix().forgetting().after));
         }
     }
 

@@ -111,7 +111,8 @@ impl Collection {
         let gone = piece.head.gone.max(if mirrors { self.head.written() } else { Stamp::ZERO });
         // A write stays: the key expires at the source, this region extends it by a slower clock, and the source begins
         // a remainder. The members that it lacks were never removed.
-        let is_extended = || self.head.expiry_stamp > Stamp::ZERO && !facts.source_has_seen(self.head.expiry_stamp);
+        let extension = self.head.expiry_stamp;
+        let is_extended = || extension > gone && !facts.source_has_seen(extension) && facts.has_all_until(gone.time);
         if !self.may_have_removed(gone) || self.is_only_part(piece, facts) && is_extended() {
             return;
         }

@@ -285,3 +285,25 @@ fn remainder_of_an_expired_key_leaves_no_gap_where_a_slower_clock_has_extended_i
     let ms = settle_and_ask(&[&us, &eu], 116);
     assert_eq!([&us, &eu].map(|region| members(region, ms)), [["a", "b", "c"]; 2]);
 }
+
+#[test]
+fn new_expiry_in_a_removed_region_keeps_no_member_that_a_remainder_has_removed() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+    let set_members = |is_member| {
+        us.update_matrix(|matrix| matrix.set_member(eu.origin().region(), is_member));
+        eu.update_matrix(|matrix| matrix.set_member(us.origin().region(), is_member));
+    };
+    run(&us, "SADD {t}other x", 1);
+    settle(&[&us, &eu], 2);
+    evict(&us, "{t}other", 5);
+    run(&us, "SADD {t}k a b", 6);
+    settle(&[&us, &eu], 7);
+    set_members(false);
+    run(&us, "SREM {t}k b", 10);
+    (11..14).for_each(|ms| tend(&us, ms));
+    run(&eu, "PEXPIRE {t}k 100000", 15);
+    set_members(true);
+    Link::new(&us, &eu, 16).flow(16);
+    let ms = settle_and_ask(&[&us, &eu], 17);
+    assert_eq!([&us, &eu].map(|region| members(region, ms)), [["a"]; 2]);
+}
