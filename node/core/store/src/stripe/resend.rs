@@ -54,8 +54,10 @@ impl Stripe {
             self.resends.note_differing(at.slot);
         } else {
             let stamp = self.log_again(at, now);
-            // A replica that misses the item gets the slot whole.
-            self.note_fills_dropped(at.slot, stamp.time);
+            // A replica that misses the item gets the slot whole. This must not count as an early drop: the next
+            // refused record would reset the slot, and relays could pass it around without end.
+            let table = self.table_mut(at.slot);
+            table.fills_dropped = table.fills_dropped.max(stamp.time);
         }
     }
 
