@@ -155,7 +155,7 @@ impl Header {
         store.follow(self.source, self.birth);
     }
 
-    /// Ends a load or a merge. Regions that were added since the snapshot was written may have writes that it counts as seen.
+    /// Ends a load or a merge. The snapshot must count nothing as seen of a region that was added since.
     pub fn finish(&self, store: &Store, now: Time) {
         store.welcome_all_but(self.peers.unwrap_or(if self.is_linked { u64::MAX } else { 0 }), now);
     }

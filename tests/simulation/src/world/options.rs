@@ -24,7 +24,7 @@ pub struct WorldOptions {
     pub has_collections: bool,
     /// Whether it also has streams.
     pub has_streams: bool,
-    /// Whether it also has hashes whose fields expire.
+    /// Whether it also has hashes with fields that expire.
     pub has_fields: bool,
     /// Whether it also has bitmaps, logs, HyperLogLogs, buffers and rate limiters.
     pub has_patterns: bool,
@@ -61,7 +61,7 @@ pub struct WorldOptions {
     pub shape: Option<(u8, u16, u16)>,
     /// Whether all events are recorded.
     pub is_traced: bool,
-    /// A key whose changes on all nodes are recorded too, as a violation names it.
+    /// A key, as a violation names it. Its changes on all nodes are recorded too.
     pub watched: Option<&'static str>,
     /// The only oracle or invariant that is checked; `None` for all.
     pub only: Option<&'static str>,
@@ -138,7 +138,7 @@ impl WorldOptions {
         Self { has_streams: true, ..Self::with_collections(seed) }
     }
 
-    /// As [`with_collections`](Self::with_collections), for a world that also has hashes whose fields expire.
+    /// As [`with_collections`](Self::with_collections), for a world that also has hashes with fields that expire.
     pub const fn with_fields(seed: u64) -> Self {
         Self { has_fields: true, ..Self::with_collections(seed) }
     }
@@ -166,7 +166,7 @@ impl WorldOptions {
         Self { has_homes: true, is_cramped: false, ..other }
     }
 
-    /// As [`with_homes`](Self::with_homes), for a world whose feeds to replicas are busy.
+    /// As [`with_homes`](Self::with_homes), for a world with busy feeds to replicas.
     pub const fn with_busy_feeds(seed: u64) -> Self {
         Self { is_busy: true, ..Self::with_homes(seed) }
     }
