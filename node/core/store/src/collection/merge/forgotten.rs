@@ -34,16 +34,15 @@ impl Collection {
     /// A write stays: a dropped collection has the floor of its slot as its `gone`. That floor must not pass to a
     /// complete collection. Otherwise a node that lacks a member without knowing it would remove the member everywhere.
     pub(super) fn take_floor(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
-        let is_only_part = self.is_only_part(piece, facts);
         let (head, sent) = (&mut self.head, &piece.head);
         let is_known = || head.gone.time <= head.lost || facts.source_is_as_current(Time::ZERO, head.gone);
         if adopts && sent.dropped == Time::ZERO && sent.gone < head.gone && is_known() {
             head.gone = sent.gone;
         }
-        if sent.gone > head.gone && !is_only_part {
+        if sent.gone > head.gone && !self.is_only_part(piece, facts) {
             // Agreement: earlier pieces may have dropped members, which the replicas of this node still hold.
             merged.is_regained |= !piece.begins_copy();
-            head.gone = sent.gone;
+            self.head.gone = sent.gone;
         }
     }
 
