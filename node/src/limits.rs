@@ -347,6 +347,9 @@ pub(crate) const WAIT_OVERRUN_MAX: Duration = Duration::from_secs(1);
 /// How many failed primaries a client of the proxy remembers between two waits. Policy: its next wait returns 0.
 pub(crate) const FAILED_PRIMARIES_MAX: usize = 16;
 
+/// How often a reply that waits for a new lease checks whether it has come.
+pub(crate) const RENEWAL_RECHECK: Duration = Duration::from_millis(20);
+
 /// How often a node that waits for the answer of a primary checks whether that is still the primary.
 pub(crate) const PRIMARY_RECHECK: Duration = Duration::from_millis(100);
 

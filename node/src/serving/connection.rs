@@ -26,8 +26,9 @@
 //! A connection ends when the client closes it, breaks the protocol or quits, or when another part of the node
 //! [closes](crate::parts::clients::Client::close) it. After an error the node drops what the client still sends, since
 //! a socket that is closed with unread bytes would take the error with it. A panic in a command ends the task; the
-//! worker notices and counts it. If the lease of a primary has expired since a write, the connection ends without
-//! [acknowledging](Worker::may_acknowledge) the write. Each of these affects only this connection.
+//! worker notices and counts it. If the lease of a primary has expired since a write and is not renewed, the
+//! connection ends without [acknowledging](Worker::may_acknowledge) the write. Each of these affects only this
+//! connection.
 
 use std::{
     future::poll_fn,
@@ -136,7 +137,7 @@ impl Connection {
                 let session = &mut self.requests.session;
                 let is_copied = !session.cluster.awaits_copy
                     || Box::pin(worker.until_copied(session, worker.server.clock.now().monotonic)).await;
-                if !is_copied || !worker.may_acknowledge(session) {
+                if !is_copied || !(worker.may_acknowledge(session) || Box::pin(worker.until_renewed(session)).await) {
                     break;
                 }
                 let Wire { stream, backlog, .. } = &mut self.wire;

@@ -35,10 +35,11 @@ use node_protocol::{
     slot::{Slot, SlotRange, SlotSet},
 };
 use node_store::{Store, keyspace::KnownKey, turns::InTurn};
+use tokio::time::{Instant, sleep};
 
 use super::{execute::Admission, proxy::OF_ALL_SHARDS, session::Session, worker::Worker};
 use crate::{
-    limits::HOLD_MAX,
+    limits::{HOLD_MAX, RENEWAL_RECHECK},
     parts::{cluster::Cluster, failure::Failure},
     serving::transaction,
 };
@@ -265,11 +266,32 @@ impl Worker {
     /// Returns whether the replies of a turn may be sent: whether this node may still acknowledge the writes of the
     /// turn.
     ///
-    /// If not, the connection ends without a reply. The write may or may not be lost, and an error would claim that it
-    /// is.
+    /// If not, and the lease is not [renewed](Self::until_renewed), the connection ends without a reply. The write may
+    /// or may not be lost, and an error would claim that it is.
     #[inline]
     pub(super) fn may_acknowledge(&self, session: &mut Session) -> bool {
         !mem::take(&mut session.cluster.has_written) || self.server.cluster.has_lease(self.server.clock.uptime())
+    }
+
+    /// Waits for a new lease, at most as long as one lasts. Returns whether this node has stayed the primary.
+    ///
+    /// The election of a leader can take a little longer than a lease. That must not leave clients unsure of their
+    /// writes.
+    pub(super) async fn until_renewed(&self, session: &Session) -> bool {
+        let server = &*self.server;
+        let (origin, deadline) = (server.store.origin(), Instant::now() + server.config.cluster.lease);
+        // A client with copies of keys has to stop trusting them at once.
+        while session.tracking.is_none() && !session.client.is_closing() && Instant::now() < deadline {
+            sleep(RENEWAL_RECHECK).await;
+            let has_lease = server.cluster.has_lease(server.clock.uptime());
+            if server.store.origin() != origin || server.cluster.routing().role() != Some(Role::Primary) {
+                break;
+            }
+            if has_lease {
+                return true;
+            }
+        }
+        false
     }
 }
 

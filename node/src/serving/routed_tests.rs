@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use clock::{Incarnation, Origin, Time};
 use node_cluster::OfferReply;
 use node_protocol::slot::Slot;
 use tokio::{
@@ -24,10 +25,14 @@ use super::super::{
     execute::Flow,
     socket::ClientSocket,
     testing::{Client, worker_of},
+    worker::Worker,
 };
-use crate::parts::cluster::{
-    Cluster,
-    testing::{cluster, moved, moving, newcomer, node, prepared, range, two_shards},
+use crate::{
+    limits::RENEWAL_RECHECK,
+    parts::cluster::{
+        Cluster,
+        testing::{cluster, moved, moving, newcomer, node, prepared, range, two_shards},
+    },
 };
 
 /// How long a test waits for an answer before it fails.
@@ -302,6 +307,29 @@ fn a_node_without_a_lease_still_redirects() {
 
 #[test]
 fn connection_ends_if_its_write_cannot_be_acknowledged() {
+    assert_eq!(reply_after_lost_lease(|_| {}), "");
+}
+
+#[test]
+fn write_is_acknowledged_when_the_lease_is_renewed() {
+    assert_eq!(
+        reply_after_lost_lease(|worker| worker.server.cluster.set_lease(Duration::from_secs(1 << 30))),
+        "+OK\r\n"
+    );
+}
+
+#[test]
+fn lease_of_another_incarnation_acknowledges_no_earlier_write() {
+    let promote = |worker: &Worker| {
+        let store = &worker.server.store;
+        store.begin_incarnation(Origin::new(store.origin().region(), Incarnation::new(7)), Time::ZERO, Time::ZERO);
+        worker.server.cluster.set_lease(Duration::from_secs(1 << 30));
+    };
+    assert_eq!(reply_after_lost_lease(promote), "");
+}
+
+/// Returns what a client gets if the lease ends between its write and the reply, and `then` happens.
+fn reply_after_lost_lease(then: impl FnOnce(&Worker)) -> String {
     let cluster = primary();
     let worker = Rc::new(worker_of(cluster.clone()));
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap();
@@ -325,10 +353,13 @@ fn connection_ends_if_its_write_cannot_be_acknowledged() {
         client.write_all(b"SET b 1\r\n").await.unwrap();
         watching.await.unwrap();
         let mut replies = Vec::new();
+        assert!(timeout(RENEWAL_RECHECK / 2, client.read_buf(&mut replies)).await.is_err(), "the reply waits");
+        then(&worker);
+        client.shutdown().await.unwrap();
         timeout(PATIENCE, client.read_to_end(&mut replies)).await.expect("the connection ends").unwrap();
-        assert_eq!(String::from_utf8(replies).unwrap(), "");
         serving.await.unwrap().unwrap();
-    });
+        String::from_utf8(replies).unwrap()
+    })
 }
 
 #[test]

@@ -95,7 +95,7 @@ impl Worker {
         if let Some(moment) = session.cluster.awaits_copy.then(now).or(written) {
             self.until_copied(session, moment).await.then_some(())?;
         }
-        self.may_acknowledge(session).then_some(replies)
+        (self.may_acknowledge(session) || self.until_renewed(session).await).then_some(replies)
     }
 
     /// Waits until a replica has all that this primary had at a moment, so that a failover keeps what a client is about
@@ -118,7 +118,7 @@ impl Worker {
                 return false;
             }
             if is_copied && !shared.transfers().is_unconfirmed() {
-                return cluster.has_lease(self.server.clock.uptime());
+                return cluster.has_lease(self.server.clock.uptime()) || self.until_renewed(session).await;
             }
             _ = timeout(PRIMARY_RECHECK, changed).await;
         }
