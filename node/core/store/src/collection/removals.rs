@@ -14,7 +14,12 @@ use crate::limits::SHRINKING_BYTES_MIN;
 
 impl Content<'_> {
     /// Returns the piece without the members that would add to the collection that is `held`; `None` if there are none.
-    pub(crate) fn without_additions<'l>(&self, held: Option<Stored<'_>>, leaf: &'l mut Vec<u8>) -> Option<Content<'l>> {
+    pub(crate) fn without_additions<'l>(
+        &self,
+        held: Option<Stored<'_>>,
+        may_floor_wait: bool,
+        leaf: &'l mut Vec<u8>,
+    ) -> Option<Content<'l>> {
         let head = held.map(|held| held.head());
         let cleared = head.as_ref().map_or(Stamp::ZERO, |head| head.cleared);
         let view = held.filter(|held| held.shape() == self.shape).map(|held| held.view());
@@ -43,7 +48,7 @@ impl Content<'_> {
         // or will after this piece.
         let is_complete = head.as_ref().is_some_and(|head| !head.is_partial()) && !self.head.is_partial();
         // A write stays: a node that has started empty would pass for having removed what lies under the floor.
-        let is_behind = || self.ends_only_seen && self.leaf.members().any(|it| it.stamp <= self.head.gone && adds(&it));
+        let is_behind = || may_floor_wait && self.leaf.members().any(|it| it.stamp <= self.head.gone && adds(&it));
         let extent = if is_complete && self.is_whole() && !is_behind() { self.extent.clone() } else { Extent::Partial };
         let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, resent: Stamp::ZERO, ..self.head.clone() };
         Some(Content { extent, head, leaf: Leaf(leaf), ..*self })

@@ -155,7 +155,9 @@ impl Intake {
         let (mut leaf, mut removals) = (Vec::new(), None);
         if !takes_additions {
             let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
-            removals = content.without_additions(held.and_then(|held| stripe.stored(held)), &mut leaf);
+            // An older node does not say whether its floor was early. A scan of a current one then has traces.
+            let may_floor_wait = content.ends_only_seen || self.scanning.get(&slot).is_some_and(Option::is_none);
+            removals = content.without_additions(held.and_then(|held| stripe.stored(held)), may_floor_wait, &mut leaf);
             if removals.is_some() || staged.is_some() {
                 let is_absent = held.is_none();
                 self.pass_over(stripe, at, piece.key);

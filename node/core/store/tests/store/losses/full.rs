@@ -1,8 +1,8 @@
 //! What the policy protects is never dropped: not by a replica, a slot move or another region.
 
-use node_store::{EvictionPolicy, Feed, Intake, Store};
+use node_store::{EvictionPolicy, Feed, Intake, Store, Vocabulary};
 
-use super::{Link, ask, evict, node, replica_of, run, settle, the_slot};
+use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle, the_slot};
 use crate::support::at_ms;
 
 const LIMIT: usize = 256 * 1024;
@@ -152,4 +152,29 @@ fn answer_that_finds_no_room_is_asked_for_again() {
     eu.settings().set_max_memory(0);
     ask(&eu, &us, 90_000);
     assert_eq!(run(&eu, "GET {t}k", 90_000), ["value"]);
+}
+
+#[test]
+fn floor_of_an_older_node_waits_with_the_additions_under_it() {
+    for vocabulary in [Vocabulary::Collections, Vocabulary::All] {
+        let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+        run(&us, "SADD {t}k a b", 1);
+        run(&eu, "SET {t}other v", 1);
+        settle(&[&us, &eu], 2);
+        run(&us, "SADD {t}k c", 5);
+        run(&us, "SREM {t}k a", 6);
+        forget_early(&us, 7);
+        eu.settings().set_limits(1 << 40, 1);
+        let mut link = Link::new(&us, &eu, 8);
+        link.feed.set_vocabulary(vocabulary);
+        link.flow(8);
+        // Only traces show that the floor was early. The region then needs the removals under it to make room.
+        let expected = if vocabulary == Vocabulary::All { &["b"][..] } else { &["a", "b"] };
+        assert_eq!(members(&eu, 8), expected);
+        eu.settings().set_max_memory(0);
+        let mut link = Link::new(&us, &eu, 9);
+        link.feed.set_vocabulary(vocabulary);
+        link.flow(9);
+        assert_eq!(members(&eu, 9), ["b", "c"]);
+    }
 }
