@@ -118,7 +118,7 @@ impl Worker {
                 return false;
             }
             if is_copied && !shared.transfers().is_unconfirmed() {
-                return cluster.has_lease(self.server.clock.uptime()) || self.until_renewed(session).await;
+                return cluster.has_lease(self.server.clock.uptime());
             }
             _ = timeout(PRIMARY_RECHECK, changed).await;
         }
