@@ -108,6 +108,8 @@ impl Listener for Link<'_> {
     }
 
     fn lost(&mut self, lost: &Disconnect) {
+        // The connection may end in the middle of a batch.
+        self.count_records();
         let Self { addr, turned_away, .. } = *self;
         let Some(Accepted { peer, id, span, .. }) = self.admitted.take() else {
             return turned_away.note(lost.reason(), addr, lost);
@@ -182,19 +184,13 @@ impl Sink for Link<'_> {
     fn applied(&mut self, applied: Applied) {
         let region = self.region;
         region.links(|links| self.stream.applied(applied, &region.store, links));
+        self.count_records();
         let Some(Accepted { peer, .. }) = &self.admitted else { return };
-        let (tally, metrics) = (self.stream.take_tally(), &peer.metrics.r#in);
-        metrics.count(tally);
-        metrics.bytes.count(applied.raw_bytes, applied.wire_bytes);
+        peer.metrics.r#in.bytes.count(applied.raw_bytes, applied.wire_bytes);
         if let Some(delay) = applied.delay {
-            metrics.delay.record(delay.as_secs_f64());
+            peer.metrics.r#in.delay.record(delay.as_secs_f64());
+            peer.update_in(|status| status.delay_seconds = Some(delay.as_secs_f64()));
         }
-        peer.update_in(|status| {
-            status.applied += tally.applied;
-            status.stale += tally.stale;
-            status.refused += tally.refused;
-            status.delay_seconds = applied.delay.map(|delay| delay.as_secs_f64()).or(status.delay_seconds);
-        });
     }
 
     fn answer(&mut self, receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
@@ -222,6 +218,18 @@ impl Sink for Link<'_> {
 }
 
 impl Link<'_> {
+    /// Adds the records that have arrived since the last call to the metrics and the status.
+    fn count_records(&mut self) {
+        let Some(Accepted { peer, .. }) = &self.admitted else { return };
+        let tally = self.stream.take_tally();
+        peer.metrics.r#in.count(tally);
+        peer.update_in(|status| {
+            status.applied += tally.applied;
+            status.stale += tally.stale;
+            status.refused += tally.refused;
+        });
+    }
+
     /// Applies a change, or another item.
     fn take(&mut self, receiver: &Receiver, id: LinkId, change: &[FeedItem<'_>], now: Now) -> Result<(), StreamEnd> {
         if let Some(claim) = self.stream.take_change(receiver, &self.region.store, change, now)? {

@@ -18,6 +18,8 @@ fn interrupted_clone_does_not_start_over() {
     assert!((KEYS / 10..KEYS).contains(&before), "{before} records came before the cut");
     lab.cable("porto", "faro").mend();
     faro.wait_complete();
+    assert_eq!((0..KEYS).rev().find(|number| faro.get(&format!("key:{number}")).is_none()), None);
+    wait_until("the last batch is counted", || faro.incoming("porto").applied >= KEYS);
     let after = faro.incoming("porto");
     assert_eq!(after.applied, KEYS);
     // Slots that were being scanned at the time of the cut, one per stripe, may be sent twice.

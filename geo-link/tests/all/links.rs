@@ -47,10 +47,9 @@ fn short_outage_is_resumed_from_the_log() {
     for number in 0..100 {
         quito.set(&format!("during:{number}"), "2");
     }
-    let applied = lima.incoming("quito").applied;
     lab.cable("quito", "lima").mend();
     lima.wait_for("during:99", Some("2"));
-    wait_until("all records have arrived", || lima.incoming("quito").applied == applied + 100);
+    wait_until("all records have arrived", || lima.incoming("quito").applied == 101);
     let resumed = log()
         .lines()
         .rfind(|line| line.contains("to=\"lima\"") && line.contains("the records that the peer lacks"))
