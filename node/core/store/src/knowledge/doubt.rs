@@ -57,7 +57,8 @@ impl Knowledge {
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
-        } else if let Some(gap) = self.own_gap(slot, source, its_seen).filter(|_| seen.at(own_region) < self.hlc.last())
+        } else if let Some(gap) =
+            self.own_gap(slot, source, its_seen, matrix).filter(|_| seen.at(own_region) < self.hlc.last())
         {
             seen = seen.with(|origin, time| Some(if origin == own_region { gap } else { time }));
         }
@@ -83,10 +84,16 @@ impl Knowledge {
     ///
     /// Finality: a primary with less data hands over before it hears another region. Its watermark then passes deletes
     /// of its predecessor that it never got. If those counted as seen, the deleted values would stay here.
-    fn own_gap(&self, slot: Slot, source: Source, seen: &Seen) -> Option<Time> {
+    ///
+    /// A write stays: the time that is listed for an ended origin may be a former base, and then stands for no write.
+    /// Another region has been heard long after any base, and would have closed a real gap.
+    fn own_gap(&self, slot: Slot, source: Source, seen: &Seen, matrix: &Matrix) -> Option<Time> {
         let (here, own) = (self.seen.of(slot), self.origin());
+        let others = here.iter().filter(|(of, _)| of.region() != own.region());
+        let heard = others.map(|(_, time)| time).max().unwrap_or_default();
+        let closed = seen.base().max(heard.before(matrix.forgetting().after));
         let former = here.iter().filter(|&(of, time)| of.region() == own.region() && of != own && time > here.base());
-        let behind = former.filter(|&(of, time)| time < seen.at(of) && seen.base() < seen.at(of));
+        let behind = former.filter(|&(of, time)| time.max(closed) < seen.at(of));
         behind.map(|(_, time)| time).min().filter(|_| source == Source::Region && !self.is_welcoming())
     }
 

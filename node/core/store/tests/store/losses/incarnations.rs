@@ -1,9 +1,9 @@
 //! A change of incarnations loses no key: failovers, restarts, added regions, and incarnations that are forgotten under
 //! the base.
 
-use clock::{Incarnation, Origin, Time};
+use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
-use node_store::{Claim, Feed, FeedItem, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
+use node_store::{Claim, Feed, FeedItem, Forgotten, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
 use super::{Link, evict, fill, node, read, replica_of, run, send_all, settle, tend};
 use crate::support::{at_ms, delete, options, origin, region, write};
@@ -56,6 +56,29 @@ fn first_write_of_a_successor_whose_clock_is_behind_is_accepted() {
     assert!(write(&heir, KEY, b"v", None, at_ms(901)).time < at_ms(1_000).wall);
     link.flow(902);
     assert_eq!((has_key(&eu), eu.counters().refused_news), (true, 0));
+}
+
+#[test]
+fn former_base_in_the_vector_of_another_region_is_no_gap_in_the_writes_of_this_one() {
+    let us = Store::new(&StoreOptions { origin: origin(1, 2), peers: vec![region(2)], ..options(2, 100) });
+    let seen = |first| {
+        [(origin(1, 0), first), (origin(1, 1), 5_000), (origin(2, 0), 5_000)].map(|(of, ms)| (of, at_ms(ms).wall))
+    };
+    write(&us, KEY, b"v", None, at_ms(1));
+    claim(&us, seen(100).into_iter().collect());
+    us.begin_incarnation(origin(1, 3), at_ms(6_000).wall, at_ms(6_000).wall);
+    us.update_matrix(|matrix| matrix.announce(origin(1, 3), at_ms(6_000).wall, &Claim::all()));
+    let (slot, floor) = (Slot::of(KEY), Stamp { time: at_ms(4_000).wall, origin: origin(1, 1) });
+    let latest = [(Origin::new(region(1), Incarnation::UNBORN), floor.time)].into_iter().collect();
+    let mut intake = Intake::of_region(None);
+    for item in [
+        FeedItem::SlotBegin { slot, whole: true },
+        FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, regions: u64::MAX, ..Forgotten::default() } },
+        FeedItem::SlotEnd { slot, floor: Some(floor), seen: seen(200).into_iter().collect() },
+    ] {
+        intake.take(&us, &item, &Seen::new(), at_ms(6_001)).unwrap();
+    }
+    assert!(has_key(&us));
 }
 
 #[test]
