@@ -200,7 +200,7 @@ pub(super) fn judge_old(
     facts: &Facts<'_>,
     merged: &mut Merged,
 ) -> Verdict {
-    let verdict = facts.judge_old(name, value, stamp, head.gone, can_vouch);
+    let verdict = facts.judge_old(name, value, stamp, head, can_vouch);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

@@ -120,7 +120,7 @@ impl Meeting<'_> {
         let Self { member, terms: Terms { gone, can_vouch, .. }, facts, .. } = *self;
         if !facts.is_copy() {
             // As for a plain member, the floor ends no write that a returning region has made in its absence.
-            let is_accepted = |term| facts.judge_old(&member.name, term, term, gone, can_vouch) == Verdict::Accepted;
+            let is_accepted = |term| facts.judge_old(&member.name, term, term, head, can_vouch) == Verdict::Accepted;
             doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
             // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
             match doubtful.iter().max().filter(|_| !(can_vouch && self.is_source_current())) {

@@ -181,3 +181,20 @@ fn member_that_the_first_piece_of_a_copy_removes_does_not_return_from_a_third_re
     link.flow(22);
     assert_eq!(run(&eu, "SCARD {t}k", 22), [":1800"]);
 }
+
+#[test]
+fn removal_that_arrives_ahead_of_its_watermark_stays_final_when_it_is_forgotten() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "SADD {t}k a b", 1);
+    settle(&[us, eu, asia], 2);
+    run(eu, "SADD {t}k a", 10);
+    run(us, "SREM {t}k a", 11);
+    let mut link = Link::new(us, asia, 12);
+    let (mut batch, _) = link.send(at_ms(12), usize::MAX);
+    batch.retain(|parcel| parcel.item().key().is_some());
+    link.deliver(&batch, at_ms(12), || {});
+    forget_early(asia, 13);
+    Link::new(asia, eu, 14).flow(14);
+    send_all(eu, asia, 15);
+    assert_eq!(members(asia, 15), ["b"]);
+}

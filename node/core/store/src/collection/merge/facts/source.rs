@@ -4,6 +4,7 @@ use clock::{Origin, RegionId, Stamp, Time};
 
 use super::{Facts, is_real};
 use crate::{
+    collection::head::Head,
     knowledge::Source,
     progress::{Seen, Trace, all_of},
     records::bit,
@@ -60,6 +61,12 @@ impl Facts<'_> {
         until <= self.content.arrived
             || self.is_absent && until <= self.floor.time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| is_real(*origin)).all(|it| is_known(reached(it)))
+    }
+
+    /// Returns whether the source has seen the writes under a key's floor that have arrived ahead of their watermarks.
+    pub(super) fn source_has_all_ahead(&self, head: &Head) -> bool {
+        let mut writes = head.latest.iter().map(|write| Stamp { time: write.time.min(head.gone.time), ..write });
+        writes.all(|write| self.has_seen(write) || self.source_has_seen(write))
     }
 
     /// Returns whether the source has seen some region further than the receiver, up to a time.

@@ -4,6 +4,7 @@ use clock::{Stamp, Time};
 
 use super::Facts;
 use crate::{
+    collection::head::Head,
     knowledge::Source,
     progress::{Seen, Told, Trace},
     records::bit,
@@ -36,10 +37,12 @@ impl Facts<'_> {
 
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
     /// all of the collection `can_vouch` for it. If the news is the extension of a field, its `value` is older.
-    pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
-        let Self { here, slot, key, .. } = *self;
+    pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, head: &Head, can_vouch: bool) -> Verdict {
+        let (&Self { here, slot, key, .. }, floor) = (self, head.gone);
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
-        if is_vouched(floor) {
+        let is_traced = here.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name)));
+        // Finality: a removal that was forgotten early may have arrived after the last watermark of its origin.
+        if is_vouched(floor) && (!is_traced || self.source_has_all_ahead(head)) {
             return Verdict::Accepted;
         }
         if value < stamp && here.is_newcomer(slot, stamp.origin.region()) && here.has_had(slot, value) {
@@ -53,7 +56,7 @@ impl Facts<'_> {
         }
         let settled = if has_had { Stamp::last_at(here.settings.frontier()).min(floor) } else { Stamp::ZERO };
         let of_key = here.floor_of(slot, key, has_had, floor).max(settled);
-        if here.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+        if is_traced {
             Verdict::Removed
         } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
             if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
