@@ -219,6 +219,13 @@ impl<'a> Content<'a> {
         self.extent == Extent::Changes && self.head.born > Stamp::ZERO
     }
 
+    /// Returns whether a live member of this piece, or of a later one of its copy, may stem from one of these writes.
+    pub(crate) fn may_have_live(&self, counts: impl Fn(Stamp) -> bool) -> bool {
+        let has_more = matches!(self.extent, Extent::Whole { to: Some(_), .. });
+        self.leaf.members().any(|member| member.value.is_some() && counts(member.oldest()))
+            || has_more && self.head.latest.iter().any(|write| write > self.head.cleared && counts(write))
+    }
+
     /// Returns whether the piece is the first of a whole copy.
     pub(crate) fn begins_copy(&self) -> bool {
         matches!(&self.extent, Extent::Whole { from, .. } if *from == Place::default())
@@ -356,6 +363,9 @@ impl Cut<'_> {
         // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
         let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
         let (mut taken, mut is_all) = (self.take(stored, head, wanted), *wanted == Wanted::Whole);
+        if stored.large.is_some() && !self.is_local && is_first && taken.next.is_none() {
+            taken = self.complete_foreign(stored, head, &taken).unwrap_or(taken);
+        }
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
         let is_remainder = self.is_whole && head.dropped > Time::ZERO;
         // A consumer that needs a scan may have forgotten the key early. Only a copy shows that nothing is missing.
@@ -389,6 +399,17 @@ impl Cut<'_> {
         }
         out.extend_from_slice(&taken.leaf);
         taken.next.map(|next| (next, is_all))
+    }
+
+    /// Returns the recent changes of all leaves, if they fit into a piece and a third region's are among those `taken`.
+    /// A relayed write may be older than a change that arrived before it, and touch only some leaves of that change.
+    fn complete_foreign<'s>(&self, stored: Stored<'s>, head: &Head, taken: &Taken<'_>) -> Option<Taken<'s>> {
+        let &Wanted::Recent { from, .. } = self.wanted else { return None };
+        let is_foreign = |write: Stamp| write.time >= from && !(self.speaks_for)(write);
+        let has_foreign =
+            head.latest.iter().any(is_foreign) && Leaf(&taken.leaf).members().any(|it| is_foreign(it.stamp));
+        let all = has_foreign.then(|| self.take(stored, head, &Wanted::Recent { from, touched: 0 }));
+        all.filter(|all| all.next.is_none())
     }
 
     /// Returns what the consumer is told of a head. The piece `is_all` if it is not limited to changes, and

@@ -6,8 +6,9 @@ use node_protocol::slot::{SLOTS, Slot};
 
 use super::{Feed, FeedItem, context::Context, lane::Lane};
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX, SCAN_ENTRIES_PER_HOLD},
+    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX},
     memory::Entry,
+    progress::SeenTable,
     stripe::{News, Stripe},
 };
 
@@ -16,6 +17,8 @@ use crate::{
 pub(super) struct Asked {
     keys: BTreeSet<(Slot, Box<[u8]>)>,
     bytes: usize,
+    /// The slot of the first keys, if it was scanned for them.
+    scanned: Option<Slot>,
 }
 
 impl Asked {
@@ -45,51 +48,39 @@ impl Feed {
 impl Lane {
     /// Sends records that were asked for. Returns the number of keys examined.
     ///
-    /// It waits until everything else is sent: an answer must not bring a part of a later change.
+    /// It waits until everything else is sent: an answer must not bring a part of a later change. If the change
+    /// is a third region's, a scan of the slot goes first.
     pub(super) fn answer(
         &mut self,
         stripe: &Stripe,
         context: &Context<'_>,
+        seen: &SeenTable,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let (mut looks, mut bytes, mut last) = (0, 0, None);
-        while !self.asked.is_empty() && self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD {
+        while self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD && looks < FEED_ITEMS_PER_HOLD {
+            let Some(&(slot, ref key)) = self.asked.keys.first() else { break };
+            let divides = |entry| context.wants(slot) && context.would_divide(stripe, slot, entry, seen);
+            if self.asked.scanned != Some(slot) && record_of(stripe, slot, key).is_some_and(divides) {
+                self.asked.scanned = Some(slot);
+                self.queue(slot);
+                break;
+            }
             let Some((slot, key)) = self.asked.keys.pop_first() else { break };
             self.asked.bytes -= Asked::bytes_of(&key);
-            let is_held = |entry: &Entry<'_>| entry.is_record_of(&key) && !entry.is_partial();
-            if let Some(entry) =
-                stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot))
-            {
+            self.asked.scanned.take_if(|scanned| self.asked.keys.first().is_none_or(|(next, _)| next != scanned));
+            if let Some(entry) = record_of(stripe, slot, &key).filter(|_| context.wants(slot)) {
                 if last.replace(slot) != last {
                     bytes += context.emit_seen(stripe, slot, emit);
                 }
                 bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
-                for later in written_since(stripe, context, slot, entry) {
-                    bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
-                    looks += 1;
-                }
             }
             looks += 1;
-            if looks >= FEED_ITEMS_PER_HOLD {
-                break;
-            }
         }
         looks
     }
 }
 
-/// Returns the strings that have to go with an answer. A recent write of a third region may not have reached the
-/// consumer, which must not get a part of its change. A large slot is too costly to search for each answer.
-fn written_since<'s>(
-    stripe: &'s Stripe,
-    context: &Context<'_>,
-    slot: Slot,
-    answer: Entry<'s>,
-) -> impl Iterator<Item = Entry<'s>> + use<'s> {
-    let (stamp, table) = (answer.stamp(), stripe.table(slot));
-    let may_be_ahead = !context.carries(stamp.origin, Some(slot)) && stamp.time > stripe.settings.frontier();
-    let handles = (may_be_ahead && table.len() < SCAN_ENTRIES_PER_HOLD).then(|| table.handles()).into_iter().flatten();
-    let strings =
-        handles.map(|handle| Entry::at(&stripe.heap, handle)).filter(|it| !it.is_fill() && !it.is_collection());
-    strings.filter(move |entry| entry.stamp() >= stamp && entry.key() != answer.key())
+fn record_of<'s>(stripe: &'s Stripe, slot: Slot, key: &[u8]) -> Option<Entry<'s>> {
+    stripe.entries_at(stripe.address(slot, key)).find(|entry| entry.is_record_of(key) && !entry.is_partial())
 }

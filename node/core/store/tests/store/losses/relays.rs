@@ -54,6 +54,22 @@ fn answer_with_a_write_of_a_third_region_brings_the_rest_of_its_change() {
 }
 
 #[test]
+fn answer_with_an_increment_of_a_third_region_brings_the_rest_of_its_change() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    transact(&asia, &["INCRBY {t}a 10", "DECRBY {t}b 10"], 1);
+    settle(&[&us, &eu, &asia], 2);
+    let mut link = Link::new(&eu, &us, 4);
+    link.flow(4);
+    transact(&asia, &["INCR {t}a", "DECR {t}b"], 10);
+    run(&asia, "INCR {t}a", 11);
+    Link::new(&asia, &eu, 11).flow(11);
+    link.feed.send_again([b"{t}a"[..].into()]);
+    link.flow(12);
+    assert_eq!(run(&us, "MGET {t}a {t}b", 12), ["12", "-11"]);
+}
+
+#[test]
 fn region_takes_over_no_traces_of_writes_that_it_has_seen() {
     let [large, small, far] = [1, 2, 3].map(|id| node(id, 3, 100));
     settle(&[&large, &small, &far], 0);
@@ -128,4 +144,25 @@ fn region_that_doubts_its_members_still_lacks_all_that_a_relayed_remainder_leave
     Link::new(&asia, &us, 11).flow(11);
     let ms = settle_and_ask(&[&us, &eu, &asia], 12);
     assert_eq!([&us, &eu, &asia].map(|region| members(region, ms)), [["a", "b", "c"]; 3]);
+}
+
+#[test]
+fn relayed_write_brings_no_part_of_a_later_change_of_a_large_set() {
+    let [us, eu, asia, far] = &[1, 2, 3, 4].map(|id| node(id, 4, 100));
+    let names = |step| (0..2_000).step_by(step).map(|number| format!("m{number}")).collect::<Vec<_>>().join(" ");
+    run(us, &format!("SADD {{t}}k {}", names(1)), 1);
+    settle(&[us, eu, asia, far], 2);
+    let mut link = relay(eu, us, asia, 5);
+    link.flow(5);
+    run(asia, "SADD {t}k new", 10);
+    run(far, &format!("SREM {{t}}k {}", names(10)), 11);
+    for writer in [far, asia] {
+        Link::new(writer, eu, 12).flow(12);
+        // The log moves on, so that the leaves of the first change no longer count as touched.
+        for _ in 0..200 {
+            link.flow(12);
+            run(eu, "SET {t}other v", 12);
+        }
+    }
+    assert_eq!(run(us, "SCARD {t}k", 12), [":1801"]);
 }
