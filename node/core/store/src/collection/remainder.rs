@@ -50,7 +50,9 @@ impl Collection {
     /// `settled`, which is zero until a node that has started hears from all of them.
     ///
     /// The later changes stay if there is room. A region that misses one of them could not serve its own copy any more.
-    pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) {
+    ///
+    /// Returns the stamp up to which this forgets removals, if it does.
+    pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) -> Option<Stamp> {
         let room = if self.head.has_older_part(settled) { Some(room.of_older) } else { room.of_new };
         // Another region keeps its own changes.
         let room = room.map(|bytes| if self.head.has_unsent(unsent) { bytes } else { 0 });
@@ -59,11 +61,17 @@ impl Collection {
         // its collection, and a new primary may be behind the frontier although it has all members.
         let missing = [head.gone.time, head.dropped, head.missing()];
         let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
+        let removed = self.members.removed();
         if !room.is_some_and(|bytes| self.members.keep_changes(settled, bytes)) {
-            return self.drop_members();
+            self.drop_members();
+            return None;
         }
         head.lacks.0.retain(|lacked| lacked.time > settled);
         (head.lost, head.dropped, head.copied) = (head.lost.max(lost).max(head.cleared.time.next()), Time::ZERO, None);
+        // Finality: a region that returns, or starts from a snapshot, may still hold the removed members.
+        let gone = (self.members.removed() < removed).then(|| Stamp::last_at(lost))?;
+        head.gone = head.gone.max(gone);
+        Some(gone)
     }
 
     /// Returns whether an [eviction](Self::evict) needs room beside the entry, or else other regions lose their older part.

@@ -49,6 +49,12 @@ impl Knowledge {
         }
     }
 
+    /// Notes that a collection has forgotten removed members behind the frontier, up to a stamp.
+    pub(crate) fn note_settled_removals(&mut self, slot: Slot, key: &[u8], gone: Stamp) {
+        self.note_settled(slot, gone, self.to_list(slot, key, gone));
+        self.note_absent(slot);
+    }
+
     /// Gives up all lists once no region is left that could use them. Returns whether it has.
     pub(crate) fn tend_lists(&mut self) -> bool {
         let are_over = !self.lists.slots.is_empty() && self.listed_since().is_none() && !self.is_welcoming();

@@ -69,7 +69,7 @@ impl Store {
     pub(super) fn welcome(&self, added: u64, until: Time) {
         // The peers with which a node starts are no newcomers.
         let added = if self.settings.frontier() > Time::ZERO { added } else { added & self.settings.former_peers() };
-        (0..self.stripes()).for_each(|index| self.lock(index).knowledge.welcome(added, until));
+        (0..self.stripes()).for_each(|index| self.lock(index).welcome(added, until));
     }
 
     /// Returns the peers that are no newcomers, with one bit for each id.

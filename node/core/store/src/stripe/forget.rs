@@ -90,11 +90,12 @@ impl Stripe {
         let key = held.key().to_vec();
         if held.is_collection() {
             let unsent = (self.sharing(&key) == Sharing::Regions).then(|| self.unsent_in(at.slot));
-            let room = self.room_for_changes();
-            return self.change_collection(at, &key, |collection| match unsent {
-                Some(unsent) => collection.evict(unsent, room),
+            let (room, mut gone) = (self.room_for_changes(), None);
+            self.change_collection(at, &key, |collection| match unsent {
+                Some(unsent) => gone = collection.evict(unsent, room),
                 None => collection.drop_members(),
             });
+            return gone.into_iter().for_each(|gone| self.knowledge.note_settled_removals(at.slot, &key, gone));
         }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);
@@ -186,6 +187,19 @@ impl Stripe {
         let is_shared = self.prefixes.rule(held.key()).shares_values_with(self.origin().region());
         let has_expired = held.expiry().is_some_and(|expiry| expiry.has_passed(frontier.unix_ms()));
         if is_shared && self.settings.has_known_peers() && !has_expired { newest } else { Time::ZERO }
+    }
+
+    /// Counts the `added` regions as newcomers until the frontier has passed `until`.
+    ///
+    /// Agreement: a primary without peers evicts a string, and its replica keeps it. If the replica takes over and
+    /// increments the string, the first peer must not take that base for removed.
+    pub(crate) fn welcome(&mut self, added: u64, until: Time) {
+        if !self.settings.has_known_peers() && !self.knowledge.owns_all() && self.counters.evicted > 0 {
+            for slot in self.slots().clone().iter() {
+                self.knowledge.note_lost(slot, self.floor(slot).time, false);
+            }
+        }
+        self.knowledge.welcome(added, until);
     }
 
     fn forget_oldest(&mut self) {

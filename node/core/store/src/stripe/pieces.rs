@@ -138,8 +138,7 @@ impl Stripe {
         if found.is_none() {
             // A remainder is older than the write that has named it. Mere changes do not show that it was one.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
-            let is_new =
-                has_all && !self.knowledge.has_had(at.slot, content.head.named) && !self.has_fallen_behind(arrival);
+            let is_new = has_all && !self.has_had_part(arrival) && !self.has_fallen_behind(arrival);
             let (region, floor) = (written.origin.region(), self.floor(at.slot));
             let has_had_any = self.knowledge.known_of(at.slot, region) > Time::ZERO && !is_new;
             if self.knowledge.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
@@ -166,6 +165,17 @@ impl Stripe {
         // The items of this piece come next in the log.
         members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         open
+    }
+
+    /// Returns whether the latest creation of a collection, or one of its members, has been here.
+    ///
+    /// Finality: two regions create a key, and only one of them hears of the other before it is removed. When it returns,
+    /// its creation is news, but some of its members may have ended here.
+    fn has_had_part(&self, &Arrival { at: Address { slot, .. }, content, .. }: &Arrival<'_>) -> bool {
+        let floor = self.floor(slot);
+        let was_here =
+            |write| write <= floor && self.knowledge.has_had(slot, write) && self.knowledge.has_seen(slot, write);
+        self.knowledge.has_had(slot, content.head.named) || floor > Stamp::ZERO && content.may_have_live(was_here)
     }
 
     /// Returns whether a copy comes from a member region that lacks what all regions had seen: it has started again with

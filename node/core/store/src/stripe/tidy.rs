@@ -74,8 +74,7 @@ impl Stripe {
                 self.knowledge.add_traces(at.slot, &traces, greatest);
                 self.publish();
             } else {
-                self.knowledge.note_settled(at.slot, greatest, self.knowledge.to_list(at.slot, key, greatest));
-                self.knowledge.note_absent(at.slot);
+                self.knowledge.note_settled_removals(at.slot, key, greatest);
             }
         }
         is_more_due

@@ -339,3 +339,31 @@ fn delete_of_a_region_that_has_started_empty_ends_the_value_of_its_only_peer() {
         }
     }
 }
+
+#[test]
+fn member_stays_removed_if_its_set_is_evicted_together_with_the_removal() {
+    // The eviction can keep only the smaller change.
+    for bytes in [1, 900_000] {
+        let meanwhile = |us: &Store, _: &Store| {
+            us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+            run(us, "SREM {t}k a", 10);
+            [20, 21, 22].into_iter().for_each(|ms| _ = us.advance_frontier(at_ms(ms)));
+            run(us, &format!("SADD {{t}}k {} {}", "c".repeat(bytes), "d".repeat(bytes)), 30);
+            evict(us, "{t}k", 31);
+            run(us, "SADD {t}k e", 32);
+        };
+        assert_eq!(absence_of_only_peer(&["SADD {t}k a b"], meanwhile, "SISMEMBER {t}k a"), [":0"]);
+    }
+}
+
+#[test]
+fn member_stays_removed_if_the_returning_region_has_created_its_set_as_well() {
+    let regions @ [us, _, asia] = &regions(&[]);
+    run(us, "SADD {t}k a", 10);
+    run(asia, "SADD {t}k b", 11);
+    Link::new(us, asia, 12).flow(12);
+    remove(regions);
+    run(us, "SREM {t}k a", 20);
+    let ms = add_again(regions, false);
+    assert_eq!(everywhere(regions, "SMEMBERS {t}k", ms), ["b"]);
+}
