@@ -4,7 +4,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use clock::{Now, Stamp};
+use clock::{Now, Stamp, Time};
 use node_cluster::{Access, Route};
 use node_commands::{Call, cache};
 use node_protocol::{
@@ -96,6 +96,7 @@ impl Process {
     /// Executes a request, and returns its reply.
     pub(super) fn run_commands(&mut self, parsed: &Parsed, now: Now) -> Value {
         let (mut out, writes) = (Vec::new(), self.store.counters().writes);
+        let before = self.issued_for(parsed.request.key);
         let (mut keyspace, mut reply) = (Keyspace::new(&self.store, now), Reply::new(&mut out, Protocol::Resp2));
         if parsed.commands.len() > 1 {
             reply.array(parsed.commands.len());
@@ -123,7 +124,7 @@ impl Process {
         if parsed.request.is_flush() {
             self.note_flush(parsed);
         } else if self.store.counters().writes > writes {
-            self.note_writes(parsed, now);
+            self.note_writes(parsed, before, now);
         }
         Decoder::default().decode(&out).ok().and_then(|decoded| decoded.value).expect("each request has a reply")
     }
@@ -152,10 +153,24 @@ impl Process {
         }
     }
 
+    /// Returns the time of the last stamp of a key's stripe.
+    fn issued_for(&self, key: Key) -> Time {
+        self.store.lock(self.store.stripe_of(names::slot(key.number))).issued()
+    }
+
+    /// Returns the time of a write to a key, which is later than `before`. The node may have issued another stamp since.
+    fn time_of_write(&self, key: Key, before: Time) -> Time {
+        let name = stored(key);
+        let at = self.store.address(&name);
+        let held = self.store.lock(self.store.stripe_of(at.slot)).probe(at, &name, Time::ZERO).map(|held| held.stamp);
+        let written = held.filter(|stamp| stamp.origin == self.store.origin() && stamp.time > before);
+        written.map_or_else(|| self.issued_for(key), |stamp| stamp.time)
+    }
+
     /// Notes the new lives and deletes of keys that are the same in all regions.
-    fn note_writes(&mut self, parsed: &Parsed, now: Now) {
+    fn note_writes(&mut self, parsed: &Parsed, before: Time, now: Now) {
         let (key, is_joint) = (parsed.request.key, parsed.commands.len() > 1);
-        let issued = self.store.lock(self.store.stripe_of(names::slot(key.number))).issued();
+        let issued = self.time_of_write(key, before);
         self.note_stamp(parsed, Stamp { time: issued, origin: self.store.origin() });
         if !key.is_everywhere() || parsed.commands[0].0.id == CommandId::Pexpire {
             return;
