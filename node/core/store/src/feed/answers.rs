@@ -1,6 +1,6 @@
 //! Answers: the values that the consumer has asked for because it [lacks](crate::stripe::lacks) them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, iter::successors};
 
 use node_protocol::slot::{SLOTS, Slot};
 
@@ -17,13 +17,31 @@ use crate::{
 pub(super) struct Asked {
     keys: BTreeSet<(Slot, Box<[u8]>)>,
     bytes: usize,
-    /// The slot of the first keys, if it was scanned for them.
-    scanned: Option<Slot>,
+    /// Keys that the next scan of their slot sends instead.
+    scanned: Option<(Slot, BTreeSet<Box<[u8]>>)>,
 }
 
 impl Asked {
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty()
+    }
+
+    /// Returns whether a scan has to send all of an entry.
+    #[inline]
+    pub(super) fn is_left_to_scan(&self, entry: Entry<'_>) -> bool {
+        self.scanned.as_ref().is_some_and(|(_, keys)| keys.contains(entry.key()) && is_answer(entry))
+    }
+
+    pub(super) fn end_scan(&mut self, slot: Slot) {
+        self.scanned.take_if(|(scanned, _)| *scanned == slot);
+    }
+
+    /// Removes the first key, if it is in this slot.
+    fn take_in(&mut self, slot: Slot) -> Option<Box<[u8]>> {
+        self.keys.first().filter(|(first, _)| *first == slot)?;
+        let (_, key) = self.keys.pop_first()?;
+        self.bytes -= Self::bytes_of(&key);
+        Some(key)
     }
 
     const fn bytes_of(key: &[u8]) -> usize {
@@ -49,7 +67,7 @@ impl Lane {
     /// Sends records that were asked for. Returns the number of keys examined.
     ///
     /// It waits until everything else is sent: an answer must not bring a part of a later change. If the change
-    /// is a third region's, a scan of the slot goes first.
+    /// is a third region's, a scan of the slot carries the answers.
     pub(super) fn answer(
         &mut self,
         stripe: &Stripe,
@@ -59,28 +77,26 @@ impl Lane {
     ) -> usize {
         let (mut looks, mut bytes, mut last) = (0, 0, None);
         while self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD && looks < FEED_ITEMS_PER_HOLD {
-            let Some(&(slot, ref key)) = self.asked.keys.first() else { break };
-            let divides = |entry| context.wants(slot) && context.would_divide(stripe, slot, entry, seen);
-            if self.asked.scanned != Some(slot) && record_of(stripe, slot, key).is_some_and(divides) {
-                self.asked.scanned = Some(slot);
+            let Some(&(slot, _)) = self.asked.keys.first() else { break };
+            let Some(key) = self.asked.take_in(slot) else { break };
+            looks += 1;
+            let held = stripe.entries_at(stripe.address(slot, &key)).find(|it| it.key() == &*key && is_answer(*it));
+            let Some(entry) = held.filter(|_| context.wants(slot)) else { continue };
+            if context.would_divide(stripe, slot, entry, seen) {
+                let keys = successors(Some(key), |_| self.asked.take_in(slot)).collect();
+                self.asked.scanned = Some((slot, keys));
                 self.queue(slot);
                 break;
             }
-            let Some((slot, key)) = self.asked.keys.pop_first() else { break };
-            self.asked.bytes -= Asked::bytes_of(&key);
-            self.asked.scanned.take_if(|scanned| self.asked.keys.first().is_none_or(|(next, _)| next != scanned));
-            if let Some(entry) = record_of(stripe, slot, &key).filter(|_| context.wants(slot)) {
-                if last.replace(slot) != last {
-                    bytes += context.emit_seen(stripe, slot, emit);
-                }
-                bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
+            if last.replace(slot) != last {
+                bytes += context.emit_seen(stripe, slot, emit);
             }
-            looks += 1;
+            bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
         }
         looks
     }
 }
 
-fn record_of<'s>(stripe: &'s Stripe, slot: Slot, key: &[u8]) -> Option<Entry<'s>> {
-    stripe.entries_at(stripe.address(slot, key)).find(|entry| entry.is_record_of(key) && !entry.is_partial())
+fn is_answer(entry: Entry<'_>) -> bool {
+    !entry.is_fill() && !entry.is_partial()
 }
