@@ -19,7 +19,11 @@ use super::{
     trim::TRIMMABLE,
     view::View,
 };
-use crate::{limits::RETURNS_AWAITED, records::Expiry, types::sum::Amount};
+use crate::{
+    limits::{CREATION_REMOVALS_MAX, RETURNS_AWAITED},
+    records::Expiry,
+    types::sum::Amount,
+};
 
 /// So many entries of a stream are removed in the time that it takes to copy one.
 const TRIMMED_PER_COPY: usize = 16;
@@ -53,6 +57,8 @@ pub struct Edit<'e> {
     sharing: Sharing,
     /// See [`fetching`](Self::fetching).
     fetches: bool,
+    /// See [`unlinked`](Self::unlinked).
+    is_unlinked: bool,
     /// See [`sparing`](Self::sparing).
     unsent: Option<Unsent>,
     /// See [`note_read`](Self::note_read).
@@ -82,6 +88,7 @@ impl<'e> Edit<'e> {
             settled,
             birth,
             follows: false,
+            is_unlinked: false,
             unsent: None,
             sharing,
             fetches,
@@ -95,6 +102,11 @@ impl<'e> Edit<'e> {
     /// Sets whether other regions bring back what was dropped here. If not, a write ends it.
     pub(crate) const fn fetching(self, fetches: bool) -> Self {
         Self { fetches, ..self }
+    }
+
+    /// Sets whether a region may still join that has its own members, so that a write must not end what was dropped.
+    pub(crate) const fn unlinked(self, is_unlinked: bool) -> Self {
+        Self { is_unlinked, ..self }
     }
 
     /// Sets the writes that must not be dropped. If a remainder would leave one out, this write is hidden with them.
@@ -511,7 +523,7 @@ impl<'e> Edit<'e> {
     /// Begins a collection that no reader has seen.
     #[cold]
     fn create(&mut self) {
-        let begins_remainder = self.fetches && self.collection.head.is_lacking();
+        let begins_remainder = (self.fetches || self.is_unlinked) && self.collection.head.is_lacking();
         let would_drop = |unsent| self.collection.would_drop(unsent, self.collection.head.missing());
         let stays_hidden =
             begins_remainder && self.collection.members.shape == self.shape && self.unsent.is_some_and(would_drop);
@@ -535,13 +547,21 @@ impl<'e> Edit<'e> {
                 collection.head.is_anew = true;
             }
         }
+        if begins_remainder && self.is_unlinked {
+            // No other region holds the collection that had this expiry.
+            collection.head.kept = None;
+            collection.head.end_expiry();
+        }
         let is_known = !begins_remainder && collection.head.expiry_since().time > collection.head.dropped;
         let is_empty = || is_known && collection.members.view_at(self.now).is_empty();
         if collection.head.expiry.is_some() && (has_expired(&collection.head) || is_empty()) {
             collection.head.give_expiry(self.stamp, None);
         }
-        if !collection.head.is_lacking() {
-            (collection.head.born, collection.head.named) = (self.stamp, self.stamp);
+        // The creation of a remainder is sent with all removals. A queue that runs empty would send them with each job.
+        let Collection { head, members } = collection;
+        let was_remainder = !begins_remainder && head.dropped > Time::ZERO && head.born > head.cleared;
+        if !(head.is_lacking() || was_remainder && members.removed() > CREATION_REMOVALS_MAX) {
+            (head.born, head.named) = (self.stamp, self.stamp);
         }
         self.is_served = true;
     }

@@ -8,7 +8,7 @@ use node_store::{Asker, EvictionPolicy, Store, Vocabulary, limits::KEPT_CHANGE_B
 use super::{
     Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, settle_first, tend,
 };
-use crate::support::{at_ms, nodes::transact};
+use crate::support::{at_ms, nodes::transact, parcel::Parcel};
 
 /// Returns three regions that hold what these commands write.
 fn regions(lines: &[&str]) -> [Store; 3] {
@@ -306,4 +306,30 @@ fn new_expiry_in_a_removed_region_keeps_no_member_that_a_remainder_has_removed()
     Link::new(&us, &eu, 16).flow(16);
     let ms = settle_and_ask(&[&us, &eu], 17);
     assert_eq!([&us, &eu].map(|region| members(region, ms)), [["a"]; 2]);
+}
+
+#[test]
+fn queue_that_is_a_remainder_does_not_send_all_its_removals_with_each_job() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    run(&us, "SADD {t}other a", 1);
+    settle(&[&us, &eu], 2);
+    evict(&us, "{t}other", 4);
+    let (replica, mut largest) = (replica_of(&us), 0);
+    let mut links = [Link::new(&us, &eu, 5), Link::new(&us, &replica, 5)];
+    links.iter_mut().for_each(|link| link.flow(5));
+    for round in 0..600 {
+        for (line, length) in [("RPUSH {t}k job", ":1"), ("LPOP {t}k", ":0")] {
+            run(&us, line, 10);
+            for link in &mut links {
+                let (batch, _) = link.send(at_ms(10), usize::MAX);
+                link.deliver(&batch, at_ms(10), || {});
+                assert_eq!(run(link.to, "LLEN {t}k", 10), [length]);
+                if round > 500 {
+                    largest = largest.max(batch.iter().map(Parcel::bytes).sum());
+                }
+            }
+        }
+    }
+    assert!(largest < 1_000, "{largest} bytes for one job");
 }

@@ -1,10 +1,10 @@
 //! A region joins with a value that is older than a delete in the others. Either may win, but everywhere alike.
 
 use clock::Stamp;
-use node_protocol::slot::SlotRange;
+use node_protocol::slot::{SlotRange, SlotSet};
 use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Record, Scope, Seen, State, Store, Vocabulary};
 
-use super::{Link, members, node, read, replica_of, run, settle, tend};
+use super::{Link, evict, members, node, read, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, delete, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -129,4 +129,46 @@ fn forgotten_removal_ends_no_member_of_a_newcomer_in_the_previous_protocol() {
     link.feed.set_vocabulary(Vocabulary::Collections);
     link.flow(10);
     assert_eq!(members(&asia, 10), ["kept", "own"]);
+}
+
+#[test]
+fn write_after_an_eviction_without_peers_ends_no_member_of_a_later_peer() {
+    for (is_cluster, is_settled) in [(false, true), (true, true), (true, false)] {
+        let (us, eu) = (node(1, 1, 100), node(2, 2, 100));
+        if is_cluster {
+            us.set_owned(SlotSet::all(), 1);
+        }
+        us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+        let copy = replica_of(&us);
+        let mut follow = Link::new(&us, &copy, 0);
+        run(&eu, "SADD {t}k a", 1);
+        run(&us, "SADD {t}k evicted", 2);
+        run(&us, "PEXPIRE {t}k 1000", 2);
+        follow.flow(3);
+        (4..7).filter(|_| is_settled).for_each(|ms| tend(&us, ms));
+        evict(&us, "{t}k", 7);
+        run(&us, "SADD {t}k b", 8);
+        follow.flow(9);
+        assert_eq!(members(&copy, 9), ["b"]);
+        assert_eq!([&us, &copy].map(|store| run(store, "PTTL {t}k", 9)), [[":-1"]; 2]);
+        us.update_matrix(|matrix| matrix.set_member(region(2), true));
+        let ms = settle_and_ask(&[&us, &eu], 10);
+        assert_eq!([&us, &eu].map(|store| members(store, ms)), [["a", "b"]; 2]);
+    }
+}
+
+#[test]
+fn node_without_peers_keeps_nothing_of_a_remainder_that_runs_empty() {
+    let us = node(1, 1, 100);
+    us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    run(&us, "RPUSH {t}k evicted", 1);
+    run(&us, "PEXPIRE {t}k 1000", 1);
+    evict(&us, "{t}k", 2);
+    for ms in [3, 4] {
+        assert_eq!(run(&us, "RPUSH {t}k job", ms), [":1"]);
+        assert_eq!(run(&us, "PTTL {t}k", ms), [":-1"]);
+        assert_eq!(run(&us, "LPOP {t}k", ms), ["job"]);
+    }
+    (5..8).for_each(|ms| tend(&us, ms));
+    assert_eq!(us.census(), node(1, 1, 100).census());
 }
