@@ -1,14 +1,16 @@
 //! Answers: the values that the consumer has asked for because it [lacks](crate::stripe::lacks) them.
 
-use std::{collections::BTreeSet, iter::successors};
+use std::collections::BTreeSet;
 
+use clock::Stamp;
 use node_protocol::slot::{SLOTS, Slot};
 
 use super::{Feed, FeedItem, context::Context, lane::Lane};
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX},
+    collection::{Shape, Stored},
+    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::Entry,
-    progress::SeenTable,
+    records::Kind,
     stripe::{News, Stripe},
 };
 
@@ -17,31 +19,11 @@ use crate::{
 pub(super) struct Asked {
     keys: BTreeSet<(Slot, Box<[u8]>)>,
     bytes: usize,
-    /// Keys that the next scan of their slot sends instead.
-    scanned: Option<(Slot, BTreeSet<Box<[u8]>>)>,
 }
 
 impl Asked {
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty()
-    }
-
-    /// Returns whether a scan has to send all of an entry.
-    #[inline]
-    pub(super) fn is_left_to_scan(&self, entry: Entry<'_>) -> bool {
-        self.scanned.as_ref().is_some_and(|(_, keys)| keys.contains(entry.key()) && is_answer(entry))
-    }
-
-    pub(super) fn end_scan(&mut self, slot: Slot) {
-        self.scanned.take_if(|(scanned, _)| *scanned == slot);
-    }
-
-    /// Removes the first key, if it is in this slot.
-    fn take_in(&mut self, slot: Slot) -> Option<Box<[u8]>> {
-        self.keys.first().filter(|(first, _)| *first == slot)?;
-        let (_, key) = self.keys.pop_first()?;
-        self.bytes -= Self::bytes_of(&key);
-        Some(key)
     }
 
     const fn bytes_of(key: &[u8]) -> usize {
@@ -66,37 +48,84 @@ impl Feed {
 impl Lane {
     /// Sends records that were asked for. Returns the number of keys examined.
     ///
-    /// It waits until everything else is sent: an answer must not bring a part of a later change. If the change
-    /// is a third region's, a scan of the slot carries the answers.
+    /// It waits until everything else is sent: an answer must not bring a part of a later change.
     pub(super) fn answer(
         &mut self,
         stripe: &Stripe,
         context: &Context<'_>,
-        seen: &SeenTable,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        let (mut looks, mut bytes, mut last) = (0, 0, None);
-        while self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD && looks < FEED_ITEMS_PER_HOLD {
-            let Some(&(slot, _)) = self.asked.keys.first() else { break };
-            let Some(key) = self.asked.take_in(slot) else { break };
+        let (mut looks, mut bytes, mut last, mut sent) = (0, 0, None, BTreeSet::new());
+        while !self.asked.is_empty() && self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD {
+            let Some((slot, key)) = self.asked.keys.pop_first() else { break };
+            self.asked.bytes -= Asked::bytes_of(&key);
+            let is_held = |entry: &Entry<'_>| entry.is_record_of(&key) && !entry.is_partial();
+            if let Some(entry) =
+                stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot))
+            {
+                if last.replace(slot) != last {
+                    bytes += context.emit_seen(stripe, slot, emit);
+                }
+                bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
+                let counters = counters_beside(stripe, context, slot, entry).filter(|it| sent.insert(it.key()));
+                for later in written_since(stripe, context, slot, entry).chain(counters) {
+                    bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
+                    looks += 1;
+                }
+            }
             looks += 1;
-            let held = stripe.entries_at(stripe.address(slot, &key)).find(|it| it.key() == &*key && is_answer(*it));
-            let Some(entry) = held.filter(|_| context.wants(slot)) else { continue };
-            if context.would_divide(stripe, slot, entry, seen) {
-                let keys = successors(Some(key), |_| self.asked.take_in(slot)).collect();
-                self.asked.scanned = Some((slot, keys));
-                self.queue(slot);
+            if looks >= FEED_ITEMS_PER_HOLD {
                 break;
             }
-            if last.replace(slot) != last {
-                bytes += context.emit_seen(stripe, slot, emit);
-            }
-            bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
         }
         looks
     }
 }
 
-fn is_answer(entry: Entry<'_>) -> bool {
-    !entry.is_fill() && !entry.is_partial()
+/// Returns the strings that have to go with an answer. A recent write of a third region may not have reached the
+/// consumer, which must not get a part of its change.
+fn written_since<'s>(
+    stripe: &'s Stripe,
+    context: &Context<'_>,
+    slot: Slot,
+    answer: Entry<'s>,
+) -> impl Iterator<Item = Entry<'s>> + use<'s> {
+    let stamp = answer.stamp();
+    let may_be_ahead = !context.carries(stamp.origin, Some(slot)) && stamp.time > stripe.settings.frontier();
+    others_in(stripe, slot, answer, may_be_ahead).filter(move |entry| !entry.is_collection() && entry.stamp() >= stamp)
+}
+
+/// Returns the counters that have to go with one that a third region has just incremented: all others of that kind. A
+/// head names only the latest write of each origin, so it does not show which increments belong to one change.
+///
+/// A scan would bring every type, but may send the whole slot for each answer.
+fn counters_beside<'s>(
+    stripe: &'s Stripe,
+    context: &Context<'_>,
+    slot: Slot,
+    answer: Entry<'s>,
+) -> impl Iterator<Item = Entry<'s>> {
+    let is_ahead = move |Stamp { time, origin }| {
+        let is_third = origin.region() != context.consumer.region() && !context.carries(origin, Some(slot));
+        is_third && time > stripe.settings.frontier()
+    };
+    let recent = move |entry: Entry<'s>| {
+        let counter = stripe.stored(entry).filter(|it| it.shape() == Shape::Counter && entry.kind() == Kind::Value);
+        counter.filter(|counter| counter.head().latest.iter().any(is_ahead))
+    };
+    // A write stays: a remainder that comes without its slot's traces may cause doubt.
+    let is_safe = move |counter: Stored<'_>| !counter.head().is_partial() || stripe.knowledge.traces(slot).is_none();
+    others_in(stripe, slot, answer, recent(answer).is_some()).filter(move |entry| recent(*entry).is_some_and(is_safe))
+}
+
+/// Returns the other records of an answer's slot, if they `are_needed`. A large slot is too costly to search each time.
+fn others_in<'s>(
+    stripe: &'s Stripe,
+    slot: Slot,
+    answer: Entry<'s>,
+    are_needed: bool,
+) -> impl Iterator<Item = Entry<'s>> {
+    let table = stripe.table(slot);
+    let handles = (are_needed && table.len() < SCAN_ENTRIES_PER_HOLD).then(|| table.handles()).into_iter().flatten();
+    handles.map(|handle| Entry::at(&stripe.heap, handle)).filter(move |it| !it.is_fill() && it.key() != answer.key())
 }

@@ -5,13 +5,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
+use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::{Scope, Vocabulary, pieces::Jobs, watermarks::Cover};
 use crate::{
-    limits::SCAN_ENTRIES_PER_HOLD,
-    memory::Entry,
     progress::{Matrix, Seen, SeenTable},
     records::Flush,
     stripe::Stripe,
@@ -49,32 +47,6 @@ impl Context<'_> {
     #[inline(always)]
     pub(super) fn carries(&self, origin: Origin, slot: Option<Slot>) -> bool {
         self.is_in_scope(origin) || self.is_orphan(origin, slot)
-    }
-
-    /// Returns whether a stamp is of a change that the tail does not carry, and that the consumer may lack. Besides
-    /// those of third regions, these are the changes of a cluster itself: its primary may have failed with them.
-    pub(super) fn is_foreign(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
-        !self.carries(origin, Some(slot)) && !is_stamped_by(self.consumer, origin)
-    }
-
-    /// Returns whether a whole copy of an entry may bring the consumer a part of a foreign change. Only a scan brings
-    /// the rest.
-    #[cold]
-    pub(super) fn would_divide(&self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, seen: &SeenTable) -> bool {
-        let unseen_from = |write: Stamp| stripe.settings.frontier().max(seen.at(slot, write.origin)).next();
-        let is_on_its_way = |write: &Stamp| self.is_foreign(slot, *write) && write.time >= unseen_from(*write);
-        let earliest = match stripe.stored(entry) {
-            // A head names only the latest write of each origin.
-            Some(stored) => stored.head().latest.iter().filter(is_on_its_way).map(unseen_from).min(),
-            None => [entry.stamp(), entry.newest()].into_iter().find(is_on_its_way).map(|write| write.time),
-        };
-        let table = stripe.table(slot);
-        let has_others = |since: Time| {
-            let mut entries = table.handles().map(|handle| Entry::at(&stripe.heap, handle));
-            entries.any(|other| other.newest().time >= since && !other.is_fill() && other.key() != entry.key())
-        };
-        // A large slot is too costly to search for each copy.
-        table.len() < SCAN_ENTRIES_PER_HOLD && earliest.is_some_and(has_others)
     }
 
     /// Returns the region of the consumer, unless it is this one.

@@ -200,7 +200,7 @@ impl Feed {
                 let read =
                     lane.tail(stripe, &context, &self.seen, &mut emit) + lane.continue_job(stripe, &context, &mut emit);
                 let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
-                looks += 1 + read + scanned.unwrap_or(0) + lane.answer(stripe, &context, &self.seen, &mut emit);
+                looks += 1 + read + scanned.unwrap_or(0) + lane.answer(stripe, &context, &mut emit);
                 lane.jobs.take_over(&context);
                 self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             }

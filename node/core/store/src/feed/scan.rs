@@ -5,7 +5,7 @@
 //! - A record was forgotten before it was sent.
 //! - The consumer lacks records of an origin that is silent.
 //! - This node refused a record, and the consumer may hold something older of its key.
-//! - The consumer asked for a clone, or for a key that has a part of a third region's change.
+//! - The consumer asked for a clone.
 //!
 //! When the scan of a slot begins, the feed notes what this node has `seen` there. When the scan is complete, the
 //! consumer has seen that too, and is told so ([`FeedItem::SlotEnd`]). If the consumer's least `seen` lies under the
@@ -30,7 +30,7 @@ use std::{cell::LazyCell, collections::BTreeSet};
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{FeedItem, Scope, Vocabulary, answers::Asked, context::Context, lane::Lane};
+use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
@@ -119,8 +119,7 @@ impl Lane {
         let mut looks = 0;
         // A region that has joined since then has brought older removals, which may be forgotten by now.
         let has_all = stripe.knowledge.has_welcomed_before(self.caught_up);
-        let caught_up = if has_all { self.caught_up } else { Time::ZERO };
-        let is_sent = scan.step(stripe, context, caught_up, &self.asked, &mut looks, emit);
+        let is_sent = scan.step(stripe, context, if has_all { self.caught_up } else { Time::ZERO }, &mut looks, emit);
         self.jobs.take_over(context);
         let has_forgotten = scan.whole && stripe.floor(scan.slot) > Stamp::ZERO;
         let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
@@ -137,7 +136,6 @@ impl Lane {
         }
         let Scan { slot, whole, seen: claimed, held_back, .. } = scan;
         self.reset.remove(&slot);
-        self.asked.end_scan(slot);
         self.held_back.remove(&slot);
         self.held_back.extend((held_back != 0).then_some((slot, held_back)));
         let is_copied = context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything;
@@ -249,13 +247,11 @@ impl Scan {
         stripe: &Stripe,
         context: &Context<'_>,
         caught_up: Time,
-        asked: &Asked,
         looks: &mut usize,
         emit: &mut E,
     ) -> bool {
         let (slot, whole, since, low) = (self.slot, self.whole, &self.since, self.low.max(caught_up));
         let is_wanted = |entry: Entry<'_>| match stripe.stored(entry) {
-            _ if asked.is_left_to_scan(entry) => true,
             Some(stored) => stripe.wanted_of(stored, whole, since, low).is_some(),
             None => stripe.is_wanted(entry.stamp(), whole, since) || stripe.is_wanted(entry.newest(), whole, since),
         };
@@ -275,7 +271,6 @@ impl Scan {
             {
                 *held_back |= hold_back(claimed, entry.stamp(), since, stripe, context);
             }
-            let whole = whole || asked.is_left_to_scan(entry);
             bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
         };
         let limits = match &mut self.stage {

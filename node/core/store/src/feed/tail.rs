@@ -22,7 +22,11 @@ use std::{
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{FeedItem, Scope, context::Context, lane::Lane};
+use super::{
+    FeedItem, Scope,
+    context::{Context, is_stamped_by},
+    lane::Lane,
+};
 use crate::{
     collection::Head,
     limits::{
@@ -134,6 +138,12 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
     }
 
+    /// Returns whether a stamp is of a change that this tail does not carry, and that the consumer may lack. Besides
+    /// those of third regions, these are the changes of a cluster itself: its primary may have failed with them.
+    fn is_foreign(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
+        !self.context.carries(origin, Some(slot)) && !is_stamped_by(self.context.consumer, origin)
+    }
+
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
     #[inline]
     fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
@@ -187,9 +197,22 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let Some(stored) = self.has_third.then(|| self.stripe.stored(entry)).flatten() else { return false };
         let traces = self.stripe.knowledge.traces(slot);
         traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp))
-            || stored.is_resent()
-                && stamp <= stored.head().resent
-                && self.context.would_divide(self.stripe, slot, entry, self.seen)
+            || stored.is_resent() && self.would_divide(slot, entry.key(), &stored.head(), stamp)
+    }
+
+    /// Returns whether a collection that is sent again may bring a part of a third region's change.
+    #[cold]
+    fn would_divide(&self, slot: Slot, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+        let (stripe, table) = (self.stripe, self.stripe.table(slot));
+        let is_on_its_way = |write: &Stamp| self.is_foreign(slot, *write) && write.time > stripe.settings.frontier();
+        let has_others = |write: Stamp| {
+            let mut entries = table.handles().map(|handle| Entry::at(&stripe.heap, handle));
+            entries.any(|other| other.newest() >= write && !other.is_fill() && other.key() != key)
+        };
+        // A large slot is too costly to search for each copy.
+        stamp <= head.resent
+            && table.len() < SCAN_ENTRIES_PER_HOLD
+            && head.latest.iter().filter(is_on_its_way).min().is_some_and(has_others)
     }
 
     /// Returns how far the run of a slot has to go so that it ends in a state that the slot had.
@@ -230,7 +253,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 let is_overwritten = || {
                     let mut records = stripe.entries_at(at).filter(|entry| !entry.is_fill() && !entry.is_collection());
                     stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
-                        && records.any(|entry| context.is_foreign(slot, entry.newest()))
+                        && records.any(|entry| self.is_foreign(slot, entry.newest()))
                 };
                 let is_forgotten = || stripe.is_forgotten(item) || is_news && stripe.is_traced(item);
                 let needs_slot = || stripe.entries_at(at).any(|entry| self.needs_slot(slot, entry, item.stamp()));
@@ -284,7 +307,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                     }
                     let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
                     for (entry, news) in stripe.resolve(item, carries) {
-                        overwriting.extend(Some(entry.newest()).filter(|stamp| context.is_foreign(slot, *stamp)));
+                        overwriting.extend(Some(entry.newest()).filter(|stamp| self.is_foreign(slot, *stamp)));
                         self.send_entry(slot, entry, news);
                     }
                 }
