@@ -212,6 +212,9 @@ impl Stripe {
     /// Forgets an entry for lack of room, unless its trace would cost other regions their members. That holds for a
     /// collection that has only lost its last member, and for the changes that an eviction has kept of an older one.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
+        if self.ask_for_creation(grave.slot, handle) {
+            return;
+        }
         let entry = Entry::at(&self.heap, handle);
         let is_needed = |stored: &Stored<'_>| {
             let head = stored.head();

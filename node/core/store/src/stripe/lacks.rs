@@ -97,6 +97,22 @@ impl Stripe {
         self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.knowledge.may_stamp(slot)
     }
 
+    /// Asks for a collection that is hidden only because a change has overtaken its creation. Returns whether it
+    /// [is awaited](Self::is_awaited) now.
+    ///
+    /// A write stays: if it were forgotten early, its trace would pass for a delete in the other regions.
+    pub(super) fn ask_for_creation(&mut self, slot: Slot, handle: Handle) -> bool {
+        let (held, now) = (Entry::at(&self.heap, handle), self.knowledge.hlc.last());
+        let head = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|stored| stored.head());
+        let top = head.filter(|head| head.awaits_creation() && !head.is_lacking()).map(|head| head.top);
+        let Some(top) = top.filter(|_| self.fetches(held.key(), now) && self.knowledge.may_stamp(slot)) else {
+            return false;
+        };
+        let key = held.key().to_vec();
+        self.ask_for(slot, &key, top, now);
+        self.is_awaited(slot, handle)
+    }
+
     /// Returns whether other regions are being asked for a key.
     pub fn is_asking(&self, slot: Slot, key: &[u8]) -> bool {
         self.lacks.contains(slot, key)

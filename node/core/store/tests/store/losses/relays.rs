@@ -166,3 +166,21 @@ fn relayed_write_brings_no_part_of_a_later_change_of_a_large_set() {
     }
     assert_eq!(run(us, "SCARD {t}k", 12), [":1801"]);
 }
+
+#[test]
+fn change_that_has_overtaken_its_creation_is_not_forgotten_for_lack_of_room() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[us, eu, asia], 0);
+    let mut link = Link::new(eu, us, 2);
+    link.flow(2);
+    run(asia, "SADD {t}k a", 10);
+    Link::new(asia, eu, 11).flow(11);
+    run(eu, "SADD {t}k b", 12);
+    link.flow(13);
+    assert_eq!(run(us, "EXISTS {t}k", 13), [":0"]);
+    forget_early(us, 14);
+    Link::new(us, asia, 15).flow(15);
+    assert!(members(asia, 15).contains(&"a".to_owned()));
+    let ms = settle_and_ask(&[us, eu, asia], 20);
+    assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["a", "b"]; 3]);
+}
