@@ -179,8 +179,9 @@ fn change_that_has_overtaken_its_creation_is_not_forgotten_for_lack_of_room() {
     link.flow(13);
     assert_eq!(run(us, "EXISTS {t}k", 13), [":0"]);
     forget_early(us, 14);
-    Link::new(us, asia, 15).flow(15);
-    assert!(members(asia, 15).contains(&"a".to_owned()));
+    assert_eq!(us.counters().forgotten_early, 0);
+    Link::new(asia, us, 15).flow(15);
+    assert_eq!(members(us, 15), ["a", "b"]);
     let ms = settle_and_ask(&[us, eu, asia], 20);
     assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["a", "b"]; 3]);
 }
