@@ -3,7 +3,7 @@
 use clock::{Incarnation, Origin, Time};
 use node_store::{Feed, FeedItem, Intake, OwnedItem, Polled, Scope, Seen};
 
-use super::{Link, node, replica_of, run, settle, the_slot};
+use super::{Link, members, node, replica_of, run, settle, the_slot};
 use crate::support::{at_ms, origin, region};
 
 #[test]
@@ -89,4 +89,27 @@ fn patch_and_its_fold_that_arrive_again_after_a_forgotten_delete() {
     settle(&[us, eu], 21_000);
     Intake::of_region(None).take_change(eu, &items, &Seen::new(), at_ms(22_000)).unwrap();
     assert_eq!(run(eu, "EXISTS {t}k", 22_001), [":0"]);
+}
+
+#[test]
+fn copy_that_arrives_again_brings_no_own_member_into_the_key_of_a_newcomer() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    run(eu, "SADD {t}k first", 1);
+    settle(&[us, eu], 2);
+    run(us, "SADD {t}k old", 5);
+    settle(&[us, eu], 6);
+    let (mut feed, mut copy) = (Feed::clone_all(eu, Scope::Region(region(2)), us.origin()), Vec::new());
+    let mut keep = |item: &FeedItem<'_>| copy.extend(item.key().map(|_| OwnedItem::of(item)));
+    while feed.poll(eu, at_ms(8), usize::MAX, |item| (keep(item), 1).1) == Polled::More {}
+    run(us, "SREM {t}k first old", 10);
+    settle(&[us, eu], 11);
+    assert_eq!(us.census().tombstones, 0);
+
+    let asia = node(3, 3, 100);
+    run(&asia, "SADD {t}k new", 20);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    Link::new(&asia, us, 21).flow(21);
+    let copy: Vec<_> = copy.iter().map(OwnedItem::item).collect();
+    Intake::of_region(None).sent_by(region(2)).take_change(us, &copy, &Seen::new(), at_ms(22)).unwrap();
+    assert_eq!(members(us, 23), ["new"]);
 }

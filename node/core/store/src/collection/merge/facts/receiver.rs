@@ -41,9 +41,9 @@ impl Facts<'_> {
     /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a newcomer
     /// has created does not have that floor itself.
     pub(crate) fn floor_if_repeated(&self, sent: &Head) -> Stamp {
-        let Self { here, slot, sender, .. } = *self;
+        let sender = self.sender;
         let is_repeated = sender.source == Source::Region
-            && sent.latest.iter().chain([sent.top]).all(|stamp| here.has_origin_watermark(slot, stamp))
+            && sent.latest.iter().chain([sent.top]).all(|stamp| self.has_origin_watermark(stamp))
             && (sender.seen.is_none() || self.overtaken().is_some());
         if is_repeated { self.floor } else { Stamp::ZERO }
     }
