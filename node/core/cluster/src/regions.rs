@@ -116,6 +116,11 @@ impl Regions {
         self.0.get(&region)?.peer.as_ref()
     }
 
+    /// Returns the regions that are removed.
+    pub fn removed(&self) -> impl Iterator<Item = RegionId> {
+        self.0.iter().filter(|(_, said)| said.peer.is_none()).map(|(region, _)| *region)
+    }
+
     /// Returns the other regions, with these changes applied to those in the configuration file.
     pub fn over(&self, configured: &[Peer]) -> Vec<Peer> {
         let added =

@@ -82,6 +82,8 @@ impl NodeAgent {
     /// Takes the list of other regions from the map.
     pub(super) async fn follow_regions(&self) {
         let server = self.parts.server.clone();
+        // The file of this node may not name a removed region, so its list need not change.
+        server.store.note_removed(self.map().regions().removed());
         if let Some(peers) = server.regions.follow(self.map().regions()) {
             aside(move || server.set_peers(&peers)).await;
         }

@@ -323,6 +323,7 @@ fn build_store(
         log_records: memory::log_records(&config.memory) as usize,
         hash_seed: rand::random(),
     });
+    store.note_removed(regions.changes().removed());
     if !config.cluster.listen.is_on() && !config.gateway.listen.is_on() {
         store.shorten_log(memory::LOG_RECORDS_MIN as usize);
     }

@@ -3,6 +3,7 @@
 mod cluster;
 mod file;
 mod order;
+mod removed;
 
 use std::{fs, os::unix::fs::symlink};
 

@@ -359,14 +359,16 @@ fn tell_traces(
         untraced.stamp = untraced.stamp.max(stripe.floor(slot));
     }
     let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
-    let list = stripe.knowledge.list(slot).filter(|_| has_returned);
+    let is_local = context.other_region().is_none();
+    let list = stripe.knowledge.list(slot).filter(|_| has_returned || is_local);
+    let since = if is_local { stripe.settings.absent_since() } else { Time::ZERO };
     let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
     // Traces can be large, so they are not even written for a consumer that knows none.
     if context.vocabulary == Vocabulary::All
         && traces.bytes() + bytes <= bytes_max
         && told.replace(state) != Some(state)
     {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, list) });
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, (since, list)) });
     }
 }
 

@@ -4,8 +4,8 @@
 //! have, since they may be deleted. A session that it has kept alive, and that has expired elsewhere, looks the same.
 //!
 //! So a slot lists a key's hash when it forgets a write that the absent region has not seen. Only those keys are in
-//! doubt. A list can be given up at any time: the floor then counts for all keys. Each replica keeps its own list; a scan
-//! does not copy it.
+//! doubt. A list can be given up at any time: the floor then counts for all keys. The list follows its slot to replicas, new
+//! owners and snapshots.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use node_protocol::slot::Slot;
 use super::Knowledge;
 use crate::{
     limits::{ABSENCE_BUDGET_SHARES, ABSENCE_LISTED_MAX},
-    progress::{Trace, Traces},
+    progress::{Told, Trace, Traces},
 };
 
 /// The lists of the slots that have one.
@@ -36,15 +36,15 @@ impl Knowledge {
     /// Returns what stands for a key on the list, if its slot has to list it when it forgets a write.
     #[inline]
     pub(crate) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp) -> Option<Trace> {
-        let since = self.listed_since()?;
-        (self.floor_parts(slot).untraced().unlisted.time <= since && since < write.time).then(|| Trace::of_key(key))
+        let is_useful = || self.floor_parts(slot).untraced().unlisted.time <= self.absence_start();
+        (self.keeps_lists() && is_useful() && self.settings.absent_since() < write.time).then(|| Trace::of_key(key))
     }
 
     /// Notes that a slot has forgotten a write behind the frontier, of a key that it may have [to list](Self::to_list).
     #[inline]
     pub(crate) fn note_settled(&mut self, slot: Slot, write: Stamp, listed: Option<Trace>) {
         match listed {
-            Some(key) => self.add_to_list(slot, write, key),
+            Some(key) => self.extend_list(slot, write, |list| list.add(key, Time::ZERO)),
             None => self.floor_mut(slot).note_untraced(write),
         }
     }
@@ -55,9 +55,17 @@ impl Knowledge {
         self.note_absent(slot);
     }
 
+    /// Takes over what the node that a slot is copied from has forgotten without a trace, and goes on with its list.
+    pub(super) fn inherit_list(&mut self, slot: Slot, Told { untraced, list, listed_since, .. }: &Told) {
+        self.settings.raise_absent_since(*listed_since);
+        let Some(list) = list else { return self.floor_mut(slot).note_untraced(untraced.stamp) };
+        self.floor_mut(slot).note_untraced(untraced.unlisted);
+        self.extend_list(slot, untraced.stamp, |held| _ = held.join(list));
+    }
+
     /// Gives up all lists once no region is left that could use them. Returns whether it has.
     pub(crate) fn tend_lists(&mut self) -> bool {
-        let are_over = !self.lists.slots.is_empty() && self.listed_since().is_none() && !self.is_welcoming();
+        let are_over = !self.lists.slots.is_empty() && !self.keeps_lists() && !self.is_welcoming();
         if are_over {
             self.lists.slots.keys().copied().collect::<Vec<_>>().into_iter().for_each(|slot| self.drop_list(slot));
         }
@@ -73,16 +81,22 @@ impl Knowledge {
         }
     }
 
-    /// Returns a time up to which the region that was removed last has seen everything, while it may be expected back.
-    #[inline]
-    fn listed_since(&self) -> Option<Time> {
-        let is_returning = || self.newcomers() & self.settings.former_peers() != 0;
-        let since = (self.settings.has_absent_peers() || is_returning()).then(|| self.settings.absent_since())?;
-        (self.settings.frontier() < since.after(ABSENCE_LISTED_MAX)).then_some(since)
+    /// Returns when the region that was removed last was last heard. A node that has never had a frontier does not know,
+    /// and takes its own start.
+    pub(crate) fn absence_start(&self) -> Time {
+        Some(self.settings.absent_since()).filter(|since| *since > Time::ZERO).unwrap_or(self.birth)
     }
 
+    /// Returns whether a removed region may be expected back.
+    #[inline]
+    fn keeps_lists(&self) -> bool {
+        (self.settings.has_absent_peers() || self.newcomers() & self.settings.former_peers() != 0)
+            && self.settings.frontier() < self.absence_start().after(ABSENCE_LISTED_MAX)
+    }
+
+    /// Lists keys that were forgotten up to a `write`. A list that outgrows its share of the budget is given up.
     #[cold]
-    fn add_to_list(&mut self, slot: Slot, write: Stamp, key: Trace) {
+    fn extend_list(&mut self, slot: Slot, write: Stamp, add: impl FnOnce(&mut Traces)) {
         self.floor_mut(slot).note_listed(write);
         let Lists { slots, bytes } = &mut self.lists;
         let list = slots.entry(slot).or_insert_with(|| {
@@ -90,7 +104,7 @@ impl Knowledge {
             Traces::default()
         });
         *bytes -= list.bytes();
-        list.add(key, Time::ZERO);
+        add(list);
         list.version += 1;
         *bytes += list.bytes();
         if self.lists.bytes > self.share_of(self.settings.tombstone_bytes_max() / ABSENCE_BUDGET_SHARES) {

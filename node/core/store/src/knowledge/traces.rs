@@ -66,9 +66,13 @@ impl Knowledge {
         self.shrink_traces();
     }
 
-    /// Takes over the traces of another node. Returns whether any was new.
-    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told) -> bool {
-        self.floor_mut(slot).note_untraced(told.untraced.stamp);
+    /// Takes over the traces of another node, and its list if this node `is_copy`. Returns whether any trace was new.
+    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told, is_copy: bool) -> bool {
+        if is_copy {
+            self.inherit_list(slot, told);
+        } else {
+            self.floor_mut(slot).note_untraced(told.untraced.stamp);
+        }
         self.floor_mut(slot).note_untraced_early(told.untraced.early);
         if told.traces.is_empty() {
             return false;

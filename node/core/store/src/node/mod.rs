@@ -25,7 +25,7 @@ use std::{
     },
 };
 
-use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
+use clock::{Hlc, Incarnation, Now, Origin, RegionId, Stamp, Time};
 use foldhash::fast::FixedState;
 use node_protocol::slot::{SLOTS, Slot, SlotRange, SlotSet};
 
@@ -428,13 +428,21 @@ impl Store {
         self.matrix.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Notes regions that were removed before this store began. They may return with values that it has never had.
+    pub fn note_removed(&self, regions: impl IntoIterator<Item = RegionId>) {
+        for region in regions {
+            self.settings.former_peers.fetch_or(bit(region), Relaxed);
+            self.settings.has_known_peers.store(true, Relaxed);
+        }
+    }
+
     /// Changes what is known of the regions' progress.
     pub fn update_matrix<T>(&self, change: impl FnOnce(&mut Matrix) -> T) -> T {
         let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
         let removed = self.settings.peers() & !matrix_now.peers();
-        if removed != 0 {
+        if removed != 0 && self.settings.frontier() > Time::ZERO {
             self.settings.absent_since.store(self.settings.frontier().ntp64(), Relaxed);
         }
         self.settings.former_peers.fetch_or(matrix_now.former_peers() | removed, Relaxed);

@@ -87,6 +87,8 @@ pub(crate) struct Told {
     pub(crate) known: Known,
     /// The keys that it has forgotten while a region was absent, if it has sent them.
     pub(crate) list: Option<Traces>,
+    /// The time after which it lists such keys; zero if it does not, or has not said so.
+    pub(crate) listed_since: Time,
 }
 
 impl Traces {
@@ -153,7 +155,7 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, untraced: Untraced, known: &Known, list: Option<&Self>) -> Vec<u8> {
+    pub(crate) fn write(&self, untraced: Untraced, known: &Known, (since, list): (Time, Option<&Self>)) -> Vec<u8> {
         let Untraced { stamp, early, lost, unlisted } = untraced;
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
@@ -166,7 +168,10 @@ impl Traces {
             .chain(regions)
             .for_each(|number| put_number(&mut out, number));
         let mut listed = Vec::new();
-        list.inspect(|list| list.write_hashes(&mut listed));
+        if since > Time::ZERO || list.is_some() {
+            put_number(&mut listed, since.ntp64());
+            list.inspect(|list| list.write_hashes(&mut listed));
+        }
         put_number(&mut out, listed.len() as u64);
         out.extend(listed);
         self.write_hashes(&mut out);
@@ -244,9 +249,10 @@ impl Told {
             known.note(RegionId::new(number >> 1).ok()?, Time::from_ntp64(take_number(&mut bytes)?), number & 1 == 1);
         }
         let length = usize::try_from(take_number(&mut bytes)?).ok()?;
-        let (listed, hashes) = bytes.split_at_checked(length)?;
+        let (mut listed, hashes) = bytes.split_at_checked(length)?;
+        let listed_since = if listed.is_empty() { Time::ZERO } else { Time::from_ntp64(take_number(&mut listed)?) };
         let list = Some(Traces::default().read_hashes(listed)?).filter(|list| !list.is_empty());
-        Some(Self { traces: traces.read_hashes(hashes)?, untraced, known, list })
+        Some(Self { traces: traces.read_hashes(hashes)?, untraced, known, list, listed_since })
     }
 
     /// Returns what counts for a key without a trace.
@@ -347,7 +353,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(FloorParts::NONE.untraced(), &Known::default(), Some(&traces))).unwrap();
+            let told = Told::read(&other.write(FloorParts::NONE.untraced(), &Known::default(), (Time::MAX, Some(&traces)))).unwrap();
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
@@ -368,7 +374,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), None)).unwrap().traces;
+        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None))).unwrap().traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
     }

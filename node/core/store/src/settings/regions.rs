@@ -43,6 +43,11 @@ impl Settings {
         Time::from_ntp64(self.absent_since.load(Relaxed))
     }
 
+    /// Raises that time to the one of the node that a slot is copied from. A node that has started since does not know it.
+    pub(crate) fn raise_absent_since(&self, since: Time) {
+        self.absent_since.fetch_max(since.ntp64(), Relaxed);
+    }
+
     /// Returns the time up to which every region is known to have seen every origin.
     pub fn frontier(&self) -> Time {
         Time::from_ntp64(self.frontier.load(Relaxed))

@@ -98,10 +98,8 @@ impl Stripe {
 
     /// Returns whether a region that was removed may still return with patches.
     pub(super) fn awaits_absent_patches(&self) -> bool {
-        // A node that has started without a frontier does not know when the region was last heard.
-        let since =
-            Some(self.settings.absent_since()).filter(|since| *since > Time::ZERO).unwrap_or(self.knowledge.birth());
-        self.settings.has_absent_peers() && self.settings.frontier() < since.after(ABSENCE_UNFOLDED_MAX)
+        self.settings.has_absent_peers()
+            && self.settings.frontier() < self.knowledge.absence_start().after(ABSENCE_UNFOLDED_MAX)
     }
 
     /// Folds the patches of a key up to a write. The frontier has `passed` a later time. Returns whether the key is a

@@ -170,7 +170,7 @@ impl Stripe {
             // A region that gets the source's records through this node has the same doubt.
             has_changed |= source != Source::Original && self.knowledge.forgotten(slot) != before;
             match end.told {
-                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told) && source != Source::Original,
+                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, judge.is_copy) && !judge.is_copy,
                 None => self.knowledge.inherit_untraced(slot, &forgotten, floor),
             }
             if floor > self.floor(slot) {
@@ -191,15 +191,16 @@ impl Stripe {
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
-        self.knowledge.inherit_absent(slot, &told.known, source == Source::Original);
+        let is_copy = source == Source::Original;
+        self.knowledge.inherit_absent(slot, &told.known, is_copy);
         let has_missed = |(origin, time): (Origin, Time)| {
             origin != self.origin() && self.seen().at(slot, origin) < time.min(told.early_until(origin.region()))
         };
-        if source == Source::Original && !told.traces.is_empty() {
+        if is_copy && !told.traces.is_empty() {
             self.settings.note_copied_traces();
         }
-        let is_needed = source == Source::Original || seen.iter().any(has_missed);
-        if is_needed && self.knowledge.inherit_traces(slot, told) && source != Source::Original {
+        let is_needed = is_copy || seen.iter().any(has_missed);
+        if is_needed && self.knowledge.inherit_traces(slot, told, is_copy) && !is_copy {
             self.log_reset(slot);
         }
     }

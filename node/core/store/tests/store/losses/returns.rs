@@ -3,7 +3,7 @@
 use clock::Incarnation;
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, evict, forget_early, members, node, run, settle, settle_and_ask, tend};
+use super::{Link, evict, forget_early, members, node, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, region};
 
 /// Returns three regions that all have what these commands have written.
@@ -213,6 +213,37 @@ fn session_that_only_the_absent_region_has_kept_alive_stays_unless_it_was_delete
             let found = absence_of_only_peer(&[create, "PEXPIRE {t}s 20"], meanwhile, read);
             assert_eq!(found, if is_alive { alive } else { &[] }, "{create}, DEL {deleted}");
         }
+    }
+}
+
+#[test]
+fn list_of_deleted_keys_follows_its_slot_to_a_node_that_starts_during_the_absence() {
+    let [former, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    for line in ["SET {t}alive v PX 20", "MSET {t}before v {t}after v"] {
+        run(former, line, 1);
+    }
+    settle(&[former, eu], 2);
+    former.update_matrix(|matrix| matrix.set_member(region(2), false));
+    run(eu, "PERSIST {t}alive", 10);
+    run(former, "DEL {t}before", 12);
+    [30, 31, 32].into_iter().for_each(|ms| tend(former, ms));
+
+    let us = &replica_of(former);
+    us.note_removed([region(2)]);
+    Link::new(former, us, 35).flow(35);
+    us.begin_incarnation(origin(1, 1), at_ms(40).wall, at_ms(40).wall);
+    run(us, "DEL {t}after", 41);
+    [50, 51, 52].into_iter().for_each(|ms| tend(us, ms));
+    assert_eq!((us.census().values, us.census().tombstones), (0, 0));
+
+    eu.begin_incarnation(origin(2, 1), at_ms(60).wall, at_ms(60).wall);
+    us.update_matrix(|matrix| {
+        matrix.set_member(region(2), true);
+        matrix.retire(region(2), Incarnation::FIRST);
+    });
+    let ms = settle_and_ask(&[us, eu], 80);
+    for store in [us, eu] {
+        assert_eq!([run(store, "GET {t}alive", ms), run(store, "EXISTS {t}before {t}after", ms)], [["v"], [":0"]]);
     }
 }
 
