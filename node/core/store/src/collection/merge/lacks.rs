@@ -12,6 +12,7 @@ use crate::{
         piece::{Content, Extent},
         staged::Staged,
     },
+    knowledge::Source,
     records::Sabotage,
 };
 
@@ -68,10 +69,12 @@ impl Collection {
             Extent::Partial | Extent::Unsure => facts.is_copy(),
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
-        let is_first = !facts.is_copy() && born == Stamp::ZERO && !facts.has_all_until(Time::ZERO.next());
-        if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !facts.has_seen(sent.named) {
-            // This node is being filled from a region that has dropped the creation. That region's `seen` will cover
-            // the creation, which would then pass for arrived.
+        let is_filled = || sent.named.time <= sent.lost || !facts.has_all_until(Time::ZERO.next());
+        let may_be_dropped = !piece.can_vouch() && facts.sender.source == Source::Region;
+        if may_be_dropped && born == Stamp::ZERO && is_filled() && !facts.has_seen(sent.named) {
+            // Agreement: this node is empty or returns, and is filled from a region that has dropped the creation. That
+            // region's `seen` will cover the creation, which would then pass for arrived. A source in this region names
+            // all that it lacks.
             self.head.lack(sent.named);
         }
         if is_awaited && born < sent.named && !facts.has_seen(sent.named) {

@@ -1,6 +1,7 @@
 //! A region that evicts a collection costs the others no member that they hold, and no reader gets a part of it.
 
-use node_store::{EvictionPolicy, Intake, Seen, Store};
+use node_protocol::slot::SlotSet;
+use node_store::{EvictionPolicy, Feed, Intake, Seen, Store};
 
 use super::{Link, ask, evict, forget_early, members, node, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{
@@ -423,4 +424,23 @@ fn large_set_that_is_created_and_evicted_in_a_cut_costs_the_other_side_no_member
     evict(&eu, "{t}k", 8);
     let ms = settle_and_ask(&[&us, &eu], 10);
     assert_eq!(run(&us, "SCARD {t}k", ms), [":501"]);
+}
+
+#[test]
+fn unsent_changes_of_evicted_keys_outlast_a_snapshot_that_is_merged_later() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    ["SADD {t}k a", "INCRBY {t}count 100"].iter().for_each(|line| _ = run(us, line, 1));
+    settle(&[us, eu], 2);
+    let evict_both = |ms| ["{t}k", "{t}count"].iter().for_each(|key| evict(eu, key, ms));
+    evict_both(5);
+    ["SADD {t}k b", "INCR {t}count"].iter().for_each(|line| _ = run(eu, line, 10));
+    evict_both(11);
+    let next = &replica_among(eu, 2);
+    next.begin_incarnation(origin(2, 1), at_ms(20).wall, at_ms(20).wall);
+    let mut merge = Link::new(eu, next, 21);
+    (merge.feed, merge.intake) = (Feed::of_snapshot(eu, SlotSet::all()), Intake::of_kept(SlotSet::all()));
+    merge.flow(21);
+    let ms = settle_and_ask(&[next, us], 30);
+    assert_eq!(members(us, ms), ["a", "b"]);
+    assert_eq!(run(us, "GET {t}count", ms), ["101"]);
 }
