@@ -14,7 +14,8 @@
 //!
 //! All forms are converted to an absolute wall time. The new expiry is a part of the life that the client sees: it has
 //! no effect if another region has deleted or replaced the value in the meantime. An expiry in the past deletes the
-//! key: the other regions get a tombstone, not a value that each of them would have to expire by its own clock.
+//! key: the other regions get a tombstone, not a value that each of them would have to expire by its own clock. Without
+//! a condition they get it even if the key is absent here, as for DEL: this region may have evicted it.
 
 use node_protocol::resp::Args;
 use node_store::{Class, Expiry};
@@ -109,11 +110,14 @@ fn change_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static s
     let (args, now) = (call.args, call.keyspace.now());
     let conditions = Conditions::parse(args.from(3))?;
     let expiry = form.resolve(integer(&args[2])?, command, now.unix_ms())?;
+    let is_delete = expiry.is_in_the_past(now.unix_ms());
     let changed = call.keyspace.with(&args[1], |mut key| {
-        if !key.expiry_to_change().is_some_and(|held| conditions.allow(held, expiry)) {
-            return Ok(false);
+        match key.expiry_to_change() {
+            Some(held) if conditions.allow(held, expiry) => {}
+            None if is_delete && args.len() == 3 => return Ok(key.del()?),
+            _ => return Ok(false),
         }
-        if expiry.is_in_the_past(now.unix_ms()) {
+        if is_delete {
             key.del()?;
         } else {
             key.set_expiry(Some(expiry))?;

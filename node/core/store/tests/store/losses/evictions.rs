@@ -444,3 +444,16 @@ fn unsent_changes_of_evicted_keys_outlast_a_snapshot_that_is_merged_later() {
     assert_eq!(members(us, ms), ["a", "b"]);
     assert_eq!(run(us, "GET {t}count", ms), ["101"]);
 }
+
+#[test]
+fn expiry_in_the_past_deletes_an_evicted_key_everywhere_unless_it_has_a_condition() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    ["SADD {t}set a", "MSET {t}string v {t}stays v"].iter().for_each(|line| _ = run(us, line, 1));
+    settle(&[us, eu], 2);
+    ["{t}set", "{t}string", "{t}stays"].iter().for_each(|key| evict(eu, key, 5));
+    for line in ["EXPIRE {t}set 0", "PEXPIREAT {t}string 1", "EXPIRE {t}stays 0 XX"] {
+        assert_eq!(run(eu, line, 6), [":0"]);
+    }
+    settle(&[us, eu], 7);
+    assert_eq!([run(us, "EXISTS {t}set {t}string", 10), run(us, "GET {t}stays", 10)], [[":0"], ["v"]]);
+}
