@@ -334,6 +334,11 @@ pub(crate) const ABSENCE_LISTED_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// See [`ABSENCE_LISTED_MAX`].
 pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;
 
+/// How far a region's reports may be behind those of the fastest one. That is several round trips of the longest link.
+///
+/// Policy: beyond that the region counts as away, and writes leave confirmed traces without waiting for it.
+pub(crate) const CONFIRMING_LAG_MAX: Duration = Duration::from_secs(1);
+
 /// For each entry that is spared, so many others are checked for a later write.
 pub(crate) const SPARED_SIFTED_AT_ONCE: usize = 3;
 

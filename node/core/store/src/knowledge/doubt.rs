@@ -40,7 +40,7 @@ impl Knowledge {
     /// Returns the time up to which a key is in doubt, if it comes from a node that has `seen` this.
     pub(crate) fn doubt_at(&self, seen: &Seen, slot: Slot, key: &[u8]) -> Time {
         let forgotten = self.forgotten(slot);
-        forgotten.untraced(self.untraced_for(slot, key, forgotten.unseen_regions(seen))).doubt(seen)
+        forgotten.untraced(self.untraced_for(slot, key, forgotten.unseen_regions(seen, Time::MAX))).doubt(seen)
     }
 
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are

@@ -40,7 +40,8 @@ impl Knowledge {
         self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
     }
 
-    /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all.
+    /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all,
+    /// or else all up to the latest confirmed trace.
     #[inline]
     pub(crate) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
         let floor = self.floor_parts(slot);
@@ -48,7 +49,15 @@ impl Knowledge {
             Untraced { stamp: Stamp::last_at(Time::MAX), early: Time::MAX, lost: floor.lost(), ..floor.untraced() };
         match self.traces(slot) {
             None => Untraced { early: floor.untraced().early, ..all }.of_key(self.list(slot), key),
-            Some(traces) if traces.has_key(Trace::of_key(key), writers) => all,
+            Some(traces) if traces.has_key_by(Trace::of_key(key), [writers, 0]) => all,
+            Some(traces) if traces.confirmed > Time::ZERO && traces.has_key_by(Trace::of_key(key), [0, writers]) => {
+                let Untraced { stamp, early, .. } = floor.untraced();
+                Untraced {
+                    stamp: stamp.max(Stamp::last_at(traces.confirmed)),
+                    early: early.max(traces.confirmed),
+                    ..all
+                }
+            }
             Some(_) => floor.untraced().of_key(self.list(slot), key),
         }
     }
@@ -126,7 +135,9 @@ impl Knowledge {
 
     /// Lowers the times of all that was forgotten to `limit` at most.
     pub(super) fn lower_traces(&mut self, limit: Time) {
-        self.traces.slots.values_mut().for_each(|traces| traces.latest = traces.latest.min(limit));
+        for traces in self.traces.slots.values_mut() {
+            (traces.latest, traces.confirmed) = (traces.latest.min(limit), traces.confirmed.min(limit));
+        }
         self.floors.iter_mut().for_each(|floor| floor.lower_untraced(Stamp::last_at(limit)));
         self.traces.due = Time::ZERO;
     }

@@ -61,9 +61,9 @@ impl Forgotten {
         self.latest.iter().any(|(origin, _)| origin != all_of(origin.region()))
     }
 
-    /// Returns the regions with forgotten records that lie beyond `seen`, with one bit for each id.
-    pub(crate) fn unseen_regions(&self, seen: &Seen) -> u64 {
-        let unseen = self.latest.iter().filter(|(origin, time)| *time > seen.at(*origin));
+    /// Returns the regions with forgotten records between `seen` and a time, with one bit for each id.
+    pub(crate) fn unseen_regions(&self, seen: &Seen, until: Time) -> u64 {
+        let unseen = self.latest.iter().filter(|(origin, time)| until.min(*time) > seen.at(*origin));
         unseen.fold(0, |regions, (origin, _)| regions | 1 << origin.region().number())
     }
 

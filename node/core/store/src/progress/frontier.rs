@@ -33,7 +33,7 @@ use clock::{Incarnation, Origin, RegionId, Time};
 use node_protocol::slot::{SLOTS, Slot, SlotSet};
 
 use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
-use crate::records::bit;
+use crate::{limits::CONFIRMING_LAG_MAX, records::bit};
 
 /// The slots that an origin claims to speak for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -482,6 +482,15 @@ impl Matrix {
             }
         }
         frontier.unwrap_or(Time::ZERO)
+    }
+
+    /// Returns how far the other regions have seen `origin` in all of `slots`, without those that are far behind the
+    /// first. Returns `None` if that leaves out no region, or all.
+    pub(crate) fn confirmed(&self, origin: Origin, slots: &SlotSet) -> Option<Time> {
+        let times = || self.seen_abroad(origin, slots).map(|(_, time)| time).filter(|time| *time < Time::MAX);
+        let least = times().max()?.before(CONFIRMING_LAG_MAX);
+        let near = || times().filter(|time| *time >= least);
+        near().min().filter(|_| near().count() < self.peers().count_ones() as usize)
     }
 
     /// Returns the other regions, and how far each is known to have seen `origin` in all of `slots`.

@@ -6,13 +6,18 @@
 //!
 //! ```text
 //! traces = lost bits, untraced and unlisted stamps (10 bytes each), early time, lost time, latest time, writers,
+//!          if the lost bits are 128 more: the latest time and the writers of the confirmed traces,
 //!          number of known regions, and for each twice its id (plus 1 if it is absent) and its time,
-//!          length of the list for absent regions, its hashes, the hashes of the traces
+//!          length of the list for absent regions, its start and its hashes, the hashes of the traces
 //! hashes = for each its difference from the previous one
 //! ```
 //! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
 //! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
 //! those regions: a region that has only evicted a value causes no doubt where the value was written.
+//!
+//! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
+//! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
+//! few recent deletes keeps all the keys that the sender had evicted before.
 
 use clock::{RegionId, Stamp, Time};
 use integer_encoding::VarInt;
@@ -31,6 +36,8 @@ const GROWTH: usize = 16;
 
 /// In a set of writers, the bit for a member, and for a write of an unknown region. No region has this id.
 const UNKNOWN: u64 = 1;
+/// The bit that is added to the lost bits if there are confirmed traces, and to the id of their writer in the hash.
+const CONFIRMED: u8 = 128;
 
 /// The hash of a member, or of a key and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,22 +45,24 @@ pub(crate) struct Trace {
     hash: u64,
     /// The bit of the writer.
     writer: u64,
+    is_confirmed: bool,
 }
 
 impl Trace {
     /// Returns the trace of a write to a key by an unknown region.
     pub(crate) fn of_key(key: &[u8]) -> Self {
-        Self { hash: xxh3_64(key), writer: UNKNOWN }
+        Self { hash: xxh3_64(key), writer: UNKNOWN, is_confirmed: false }
     }
 
     /// Returns the trace of a member of this key.
     pub(crate) fn of_member(self, name: &[u8]) -> Self {
-        Self { hash: xxh3_64_with_seed(name, self.hash), writer: UNKNOWN }
+        Self { hash: xxh3_64_with_seed(name, self.hash), ..self }
     }
 
-    /// Returns the trace of a region's write to this key.
-    pub(crate) fn by(self, region: RegionId) -> Self {
-        Self { hash: xxh3_64_with_seed(&[region.number()], !self.hash), writer: 1 << region.number() }
+    /// Returns the trace of a region's write to this key. It `is_confirmed` if only regions that are away may lack it.
+    pub(crate) fn by(self, region: RegionId, is_confirmed: bool) -> Self {
+        let id = region.number() | (CONFIRMED * u8::from(is_confirmed));
+        Self { hash: xxh3_64_with_seed(&[id], !self.hash), writer: 1 << region.number(), is_confirmed }
     }
 }
 
@@ -63,10 +72,12 @@ pub(crate) struct Traces {
     lost_bits: u8,
     pages: Vec<Page>,
     bytes: usize,
-    /// The regions that occur in traces of keys, with one bit for each id.
-    writers: u64,
+    /// The regions that occur in unconfirmed and in confirmed traces of keys, with one bit for each id.
+    writers: [u64; 2],
     /// No record with a trace is later.
     pub(crate) latest: Time,
+    /// No record with a confirmed trace is later.
+    pub(crate) confirmed: Time,
     /// Their holder gives them a new one with each change.
     pub(crate) version: u64,
 }
@@ -100,8 +111,16 @@ impl Traces {
 
     /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
     pub(crate) fn has_key(&self, key: Trace, regions: u64) -> bool {
-        self.writers & UNKNOWN != 0 && self.has(key)
-            || regions_in(self.writers & regions).any(|region| self.has(key.by(region)))
+        self.has_key_by(key, [regions; 2])
+    }
+
+    /// As [`has_key`](Self::has_key), with the regions that count for unconfirmed traces, and for confirmed ones.
+    pub(crate) fn has_key_by(&self, key: Trace, regions: [u64; 2]) -> bool {
+        let has = |is_confirmed| {
+            let writers = self.writers[usize::from(is_confirmed)] & regions[usize::from(is_confirmed)];
+            regions_in(writers).any(|region| self.has(key.by(region, is_confirmed)))
+        };
+        self.may_have_members() && self.has(key) || has(false) || has(true)
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -110,12 +129,16 @@ impl Traces {
 
     /// Returns whether a member of any key may have a trace.
     pub(crate) const fn may_have_members(&self) -> bool {
-        self.writers & UNKNOWN != 0
+        self.writers[0] & UNKNOWN != 0
     }
 
     /// Adds the trace of a record that was written at this time.
     pub(crate) fn add(&mut self, trace: Trace, time: Time) {
-        (self.latest, self.writers) = (self.latest.max(time), self.writers | trace.writer);
+        self.latest = self.latest.max(time);
+        self.writers[usize::from(trace.is_confirmed)] |= trace.writer;
+        if trace.is_confirmed {
+            self.confirmed = self.confirmed.max(time);
+        }
         let hash = self.shorten(trace);
         let index = self.pages.partition_point(|page| page.first <= hash).saturating_sub(1);
         let Some(page) = self.pages.get_mut(index) else { return self.fill([hash].into_iter()) };
@@ -134,9 +157,10 @@ impl Traces {
         let mut hashes: Vec<_> = [&before, other].into_iter().flat_map(|it| it.hashes_with(lost_bits)).collect();
         hashes.sort();
         (self.lost_bits, self.latest) = (lost_bits, self.latest.max(other.latest));
-        self.writers |= other.writers;
+        self.writers = [0, 1].map(|kind| self.writers[kind] | other.writers[kind]);
+        self.confirmed = self.confirmed.max(other.confirmed);
         self.fill(hashes.into_iter());
-        (lost_bits, self.writers) != (before.lost_bits, before.writers)
+        (lost_bits, self.writers, self.confirmed) != (before.lost_bits, before.writers, before.confirmed)
             || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
     }
 
@@ -144,7 +168,7 @@ impl Traces {
     pub(crate) fn coarsen(&mut self) -> bool {
         let before = std::mem::take(self);
         (self.lost_bits, self.latest) = (BITS.min(before.lost_bits + STEP), before.latest);
-        self.writers = before.writers;
+        (self.writers, self.confirmed) = (before.writers, before.confirmed);
         self.fill(before.hashes_with(self.lost_bits));
         before.lost_bits < BITS
     }
@@ -158,13 +182,16 @@ impl Traces {
     pub(crate) fn write(&self, untraced: Untraced, known: &Known, (since, list): (Time, Option<&Self>)) -> Vec<u8> {
         let Untraced { stamp, early, lost, unlisted } = untraced;
         let mut out = Vec::with_capacity(self.bytes);
-        out.push(self.lost_bits);
+        let confirmed = (self.writers[1] != 0).then_some([self.confirmed.ntp64(), self.writers[1]]);
+        out.push(self.lost_bits | (CONFIRMED * u8::from(confirmed.is_some())));
         out.extend([stamp, unlisted].into_iter().flat_map(Stamp::to_bytes));
         let regions = known.iter().flat_map(|(region, time, is_absent)| {
             [u64::from(region.number()) << 1 | u64::from(is_absent), time.ntp64()]
         });
-        [early.ntp64(), lost.ntp64(), self.latest.ntp64(), self.writers, known.iter().len() as u64]
+        [early.ntp64(), lost.ntp64(), self.latest.ntp64(), self.writers[0]]
             .into_iter()
+            .chain(confirmed.into_iter().flatten())
+            .chain([known.iter().len() as u64])
             .chain(regions)
             .for_each(|number| put_number(&mut out, number));
         let mut listed = Vec::new();
@@ -225,7 +252,7 @@ impl Traces {
 impl Told {
     /// Returns the time up to which the other node may have forgotten a region's writes early.
     pub(crate) fn early_until(&self, region: RegionId) -> Time {
-        let has_traces = self.traces.writers & (UNKNOWN | 1 << region.number()) != 0;
+        let has_traces = self.traces.writers.iter().any(|writers| writers & (UNKNOWN | 1 << region.number()) != 0);
         self.untraced.early.max(if has_traces { self.traces.latest } else { Time::ZERO })
     }
 
@@ -236,13 +263,18 @@ impl Told {
 
     /// Reads what [`Traces::write`] has returned; `None` if it is malformed.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
+        let (&first, bytes) = bytes.split_first().filter(|(first, _)| **first & !CONFIRMED <= BITS)?;
         let (stamp, bytes) = bytes.split_first_chunk()?;
         let (unlisted, mut bytes) = bytes.split_first_chunk()?;
         let (stamp, unlisted) = (Stamp::from_bytes(*stamp).ok()?, Stamp::from_bytes(*unlisted).ok()?);
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
         let untraced = Untraced { stamp, early: time()?, lost: time()?, unlisted };
-        let traces = Traces { lost_bits, latest: time()?, writers: take_number(&mut bytes)?, ..Traces::default() };
+        let mut traces = Traces { lost_bits: first & !CONFIRMED, latest: time()?, ..Traces::default() };
+        traces.writers[0] = take_number(&mut bytes)?;
+        if first & CONFIRMED != 0 {
+            traces.confirmed = Time::from_ntp64(take_number(&mut bytes)?);
+            traces.writers[1] = take_number(&mut bytes)?;
+        }
         let mut known = Known::default();
         for _ in 0..take_number(&mut bytes)? {
             let number = u8::try_from(take_number(&mut bytes)?).ok()?;
@@ -342,7 +374,7 @@ mod tests {
 
     fn of(hashes: &[u64]) -> Traces {
         let mut traces = Traces::default();
-        hashes.iter().for_each(|hash| traces.add(Trace { hash: *hash, writer: 0 }, Time::ZERO));
+        hashes.iter().for_each(|hash| traces.add(Trace { hash: *hash, writer: 0, is_confirmed: false }, Time::ZERO));
         traces
     }
 
@@ -357,26 +389,41 @@ mod tests {
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
-            let has = |&hash| traces.has(Trace { hash, writer: 0 });
+            let has = |&hash| traces.has(Trace { hash, writer: 0, is_confirmed: false });
             prop_assert!(own.iter().chain(&more).all(has));
             prop_assert_eq!(traces.bytes(), traces.pages.iter().map(super::Page::bytes).sum::<usize>());
         }
 
         #[test]
-        fn any_bytes_are_read_without_a_panic(head in 0..50_u8, rest in vec(any::<u8>(), 0..40)) {
-            are_traces(&[&[head][..], &Stamp::ZERO.to_bytes().repeat(2), &rest].concat());
+        fn any_bytes_are_read_without_a_panic(head in 0..50_u8, has_confirmed in any::<bool>(), rest in vec(any::<u8>(), 0..40)) {
+            are_traces(&[&[head + 128 * u8::from(has_confirmed)][..], &Stamp::ZERO.to_bytes().repeat(2), &rest].concat());
         }
     }
 
     #[test]
     fn key_has_a_trace_only_for_the_regions_that_have_written_it() {
         let (key, other, mut traces) = (Trace::of_key(b"key"), Trace::of_key(b"other"), Traces::default());
-        traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
+        traces.add(key.by(RegionId::new(63).unwrap(), false), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None))).unwrap().traces;
+        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None)))
+            .unwrap()
+            .traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
+    }
+
+    #[test]
+    fn confirmed_trace_keeps_its_kind_and_its_time() {
+        let (key, time) = (Trace::of_key(b"key"), Time::from_ntp64(7));
+        let [mut source, mut traces] = [(); 2].map(|()| Traces::default());
+        source.add(key.by(RegionId::new(2).unwrap(), true), time);
+        source.add(Trace::of_key(b"other"), Time::MAX);
+        source.coarsen();
+        let bytes = source.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None));
+        traces.join(&Told::read(&bytes).unwrap().traces);
+        assert_eq!([[u64::MAX, 0], [0, 1 << 2]].map(|regions| traces.has_key_by(key, regions)), [false, true]);
+        assert_eq!(traces.confirmed, time);
     }
 
     #[test]

@@ -71,6 +71,16 @@ impl Settings {
         self.frontier_limit.store(limit.ntp64(), Relaxed);
     }
 
+    /// Returns the time up to which the regions that are not away have confirmed the writes of this node; zero if none
+    /// is away. It only chooses the kind of a [trace](crate::progress::Traces), and either kind is safe.
+    pub(crate) fn confirmed(&self) -> Time {
+        Time::from_ntp64(self.confirmed.load(Relaxed))
+    }
+
+    pub(crate) fn set_confirmed(&self, time: Time) {
+        self.confirmed.store(time.ntp64(), Relaxed);
+    }
+
     /// Returns the time up to which every record that any region has is known to have arrived here.
     pub(crate) fn exchanged(&self) -> Time {
         Time::from_ntp64(self.exchanged.load(Relaxed))

@@ -237,7 +237,7 @@ impl Stripe {
         if is_news {
             self.knowledge.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
             self.knowledge.note_lost(slot, stamp.time, true);
-            self.knowledge.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region())], stamp);
+            self.knowledge.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region(), false)], stamp);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
             self.log_reset(slot);

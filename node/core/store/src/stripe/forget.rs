@@ -162,7 +162,8 @@ impl Stripe {
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }
-        writes.iter().map(|write| key.by(write.origin.region())).collect()
+        let is_confirmed = entry.newest().time <= self.settings.confirmed();
+        writes.iter().map(|write| key.by(write.origin.region(), is_confirmed)).collect()
     }
 
     /// Returns the time up to which other regions may hold writes to the key of an entry that is forgotten here.

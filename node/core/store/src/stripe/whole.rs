@@ -79,8 +79,9 @@ struct Judge<'a> {
     /// The traces of the source, and `[own, others]` for the keys without a trace: first for the keys that may be on
     /// the source's list for absent regions, then for the rest.
     untraced: Option<(&'a Told, [[Doubts; 2]; 2])>,
-    /// The regions of which the source has forgotten writes that have not come here, with one bit for each id.
-    unseen: u64,
+    /// The regions of which the source has forgotten writes that have not come here, with one bit for each id:
+    /// any writes, and those up to its latest confirmed trace.
+    unseen: [u64; 2],
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
     known: &'a Known,
     /// Whether this node mirrors the source: as a replica, the new owner of the slot, or the loader of a snapshot.
@@ -94,7 +95,8 @@ struct Judge<'a> {
 impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
-        let (told, doubts) = self.untraced.filter(|(told, _)| !told.traces.has_key(Trace::of_key(key), self.unseen))?;
+        let (told, doubts) =
+            self.untraced.filter(|(told, _)| !told.traces.has_key_by(Trace::of_key(key), self.unseen))?;
         Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
     }
 
@@ -139,7 +141,8 @@ impl Stripe {
             others: doubts_at(&forgotten, &has),
             own: doubts_at(&forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
-            unseen: if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has) },
+            unseen: [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
+                .map(|until| if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has, until) }),
             known: end.told.map_or(&guessed, |told| &told.known),
             is_copy: source == Source::Original,
             has_local: source != Source::Region,

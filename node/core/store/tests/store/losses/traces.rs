@@ -178,6 +178,27 @@ fn eviction_that_is_forgotten_early_puts_nothing_in_doubt_where_the_key_was_writ
 }
 
 #[test]
+fn confirmed_keys_outlast_their_eviction_and_a_missed_delete_while_a_third_region_is_down() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 1_000));
+    run(eu, "MSET {t}early v {t}late v", 1);
+    settle(&[us, eu, asia], 2);
+    for line in ["SET {t}string v", "SADD {t}k a", "DEL {t}early"] {
+        run(eu, line, 5);
+    }
+    settle(&[us, eu], 5_000);
+    ["{t}string", "{t}k"].iter().for_each(|key| evict(eu, key, 5_010));
+    run(eu, "DEL {t}late", 5_020);
+    forget_early(eu, 5_021);
+    run(eu, "SADD {t}k b", 5_022);
+    let ms = settle_and_ask(&[us, eu], 5_030);
+    assert_eq!(run(us, "GET {t}string", ms), ["v"]);
+    assert_eq!(members(us, ms), ["a", "b"]);
+    let ms = settle_and_ask(&[us, eu, asia], ms);
+    assert_eq!([us, eu, asia].map(|store| run(store, "EXISTS {t}early {t}late", ms)), [[":0"]; 3]);
+    assert_eq!(run(us, "GET {t}string", ms), ["v"]);
+}
+
+#[test]
 fn region_that_has_forgotten_early_takes_the_old_keys_of_one_that_joins() {
     let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
     ["SET {t}kept v", "SET {t}deleted v"].iter().for_each(|line| _ = run(&asia, line, 1));

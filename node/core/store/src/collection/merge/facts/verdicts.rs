@@ -103,7 +103,9 @@ impl Facts<'_> {
         let seen = self.sender.seen.filter(|_| !self.is_copy());
         let ahead =
             |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
-        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(Stamp::last_at(told.traces.latest)), true)) {
+        let unseen =
+            [told.traces.latest, told.traces.confirmed].map(|time| ahead(gone.min(Stamp::last_at(time)), true));
+        if told.traces.has_key_by(Trace::of_key(self.key), unseen) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
