@@ -179,7 +179,7 @@ impl Log {
         let lost = mem::replace(&mut self.items[self.oldest], item);
         self.oldest = if self.oldest + 1 == self.capacity { 0 } else { self.oldest + 1 };
         self.start += 1;
-        self.lost.advance(lost.origin, lost.time);
+        self.lost.advance_last(lost.origin, lost.time);
         // The ring is far larger than the processor's cache.
         if let Some(ahead) = self.items.get(self.oldest + cpu::LINE / size_of::<Item>()) {
             cpu::prefetch(ahead);

@@ -73,6 +73,15 @@ impl Seen {
         }
     }
 
+    /// As [`advance`](Self::advance), without a search if `origin` is the last one, as on a lone node.
+    #[inline(always)]
+    pub(crate) fn advance_last(&mut self, origin: Origin, time: Time) {
+        match self.listed.last_mut() {
+            Some((last, seen)) if *last == origin => *seen = time.max(*seen),
+            _ => self.advance(origin, time),
+        }
+    }
+
     /// Adds everything that `other` has seen.
     pub fn join(&mut self, other: &Self) {
         self.raise_base(other.base);
