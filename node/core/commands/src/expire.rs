@@ -196,8 +196,10 @@ mod tests {
         for command in ["EXPIRE k 0", "EXPIRE k -1", "PEXPIRE k -9223372036854775808", "EXPIREAT k 1", "PEXPIREAT k 0"]
         {
             let mut server = Server::new();
-            server.gives(&[("SET k v", "OK"), (command, "1"), ("EXISTS k", "0"), ("DBSIZE", "0"), (command, "0")]);
+            server.gives(&[("SET k v", "OK"), (command, "1"), ("EXISTS k", "0"), ("DBSIZE", "0")]);
             assert_eq!(server.writes(), 2, "one delete is sent to the other regions");
+            server.gives(&[(&format!("{command} XX"), "0"), (command, "0")]);
+            assert_eq!(server.writes(), 3, "so is that of an absent key, unless it has a condition");
         }
     }
 

@@ -4,8 +4,8 @@
 //! have, since they may be deleted. A session that it has kept alive, and that has expired elsewhere, looks the same.
 //!
 //! So a slot lists a key's hash when it forgets a write that the absent region has not seen. Only those keys are in
-//! doubt. A list can be given up at any time: the floor then counts for all keys. The list follows its slot to replicas, new
-//! owners and snapshots.
+//! doubt. A list can be given up at any time: the floor then counts for all keys. The list follows its slot to
+//! replicas, new owners and snapshots.
 
 use std::collections::BTreeMap;
 

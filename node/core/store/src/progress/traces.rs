@@ -160,7 +160,7 @@ impl Traces {
         self.writers = [0, 1].map(|kind| self.writers[kind] | other.writers[kind]);
         self.confirmed = self.confirmed.max(other.confirmed);
         self.fill(hashes.into_iter());
-        (lost_bits, self.writers, self.confirmed) != (before.lost_bits, before.writers, before.confirmed)
+        (lost_bits, self.writers) != (before.lost_bits, before.writers)
             || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
     }
 
