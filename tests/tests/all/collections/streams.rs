@@ -160,7 +160,10 @@ fn consumer_at_the_proxy_gets_each_entry_once_through_a_failover_a_slot_move_and
                 "move" => _ = operate(lab, &region.nodes[0].name, &["rebalance", "--weight", "1=1", "--yes"])?,
                 _ => lab.regions[0].nodes[place].kill()?,
             }
-            until_blocked(owner(&lab.regions[0])?, 1)?;
+            // A proxy that has become the owner may count the consumer twice: it forwards the request to itself.
+            let after = owner(&lab.regions[0])?;
+            let has_blocked = |info: String| (!info.contains("blocked_clients:0\r")).then_some(());
+            until("the consumer waits at the new owner", || Ok(has_blocked(after.run(&["INFO", "clients"])?)))?;
             ensure!(lab.regions[0].place(&owner(&lab.regions[0])?.addr) != place, "the {fault} has changed nothing");
             let id = producer.ask("XADD jobs * job 1")?;
             let reply = consumer.receive()?.1;
