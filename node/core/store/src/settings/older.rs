@@ -50,9 +50,4 @@ impl Settings {
     pub(crate) fn takes_remainders(&self, now: Time) -> bool {
         self.without_remainders.are_gone(self.peers(), now) && !self.is_sabotaged(Sabotage::EndsDropped)
     }
-
-    /// Returns whether a region knows neither remainders nor patches.
-    pub(crate) fn is_older(&self, region: RegionId) -> bool {
-        self.without_remainders.regions.load(Relaxed) & bit(region) != 0
-    }
 }

@@ -75,9 +75,8 @@ impl Stripe {
                 return Ok(Outcome::Applied);
             }
             if !(is_fold || is_value && head.is_ended_by(record.stamp)) {
-                let before = self.patched_at_older(at, record);
-                let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
-                before.map_or(Ok(()), |before| self.correct_older(at, record.key, &before, now))?;
+                let merge = |stripe: &mut Self| stripe.apply_under_collection(at, record, sender_seen, now);
+                let outcome = self.correcting_older(at, record.key, now, merge)?;
                 self.disturb_fill(at, record.key, record.stamp, outcome);
                 return Ok(outcome);
             }

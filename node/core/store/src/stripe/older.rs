@@ -7,8 +7,8 @@
 //! still holds the earlier life shows that the stamp began none.
 //!
 //! # Patched strings
-//! A region before 0.4.0 gets a patched string as a plain value, with the stamp of the last patch. If its own earlier
-//! write then changes the result here, only a new write can tell it.
+//! A region before 0.4.0 gets a patched string as a plain value, with the stamp of the last patch. If an earlier write
+//! then changes the result here, only a new write can tell it.
 
 use clock::{Stamp, Time};
 
@@ -17,11 +17,11 @@ use crate::{
     collection::Shape,
     memory::{End, Entry, Handle, HeapFull},
     progress::Seen,
-    records::{Address, Change, Expiry, Kind, Part, Record, State},
+    records::{Address, Change, Expiry, Kind, Outcome, Part, Record, State},
 };
 
-/// What readers get of a patched string.
-type Patched = (Vec<u8>, Option<Expiry>);
+/// The stamp under which an older node gets a patched string, and what readers get of it.
+type Patched = (Stamp, (Vec<u8>, Option<Expiry>));
 
 impl Stripe {
     /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.
@@ -63,31 +63,34 @@ impl Stripe {
         self.set_end(at, handle, End { expiry, stamp: part.stamp }).map(|()| true)
     }
 
-    /// Returns the patched string that a record is about to meet, if an older region has written the record.
-    pub(super) fn patched_at_older(&self, at: Address, record: &Record<'_>) -> Option<Patched> {
-        let is_of_older = self.settings.is_older(record.stamp.origin.region()) && self.knowledge.may_stamp(at.slot);
-        is_of_older.then(|| self.patched_value(at, record.key))?
-    }
-
-    /// Writes that string again, if it is no longer as `before` the record.
-    pub(super) fn correct_older(
+    /// Does a `merge` into the collection of a key. If that changes a patched string under the stamp that an older node
+    /// may have for it, writes the string again.
+    #[inline]
+    pub(super) fn correcting_older(
         &mut self,
         at: Address,
         key: &[u8],
-        before: &Patched,
         now: Time,
-    ) -> Result<(), HeapFull> {
-        if let Some((value, expiry)) = self.patched_value(at, key).filter(|after| after != before) {
+        merge: impl FnOnce(&mut Self) -> Result<Outcome, HeapFull>,
+    ) -> Result<Outcome, HeapFull> {
+        let has_older = !self.settings.takes_remainders(now) && self.knowledge.may_stamp(at.slot);
+        let (before, outcome) = (has_older.then(|| self.patched_value(at, key)).flatten(), merge(self)?);
+        if let Some((stamp, before)) = before
+            && let Some((_, (value, expiry))) = self.patched_value(at, key).filter(|it| it.0 == stamp && it.1 != before)
+        {
             self.write(at, key, &value, expiry, now)?;
         }
-        Ok(())
+        Ok(outcome)
     }
 
-    /// Returns the value and the expiry of a key, if it is a patched string.
+    /// Returns the state of a key, if it is a patched string.
+    #[cold]
     fn patched_value(&self, at: Address, key: &[u8]) -> Option<Patched> {
         let held = Entry::at(&self.heap, self.find(at, key)?);
-        let is_patched = held.kind() == Kind::Value && shape_of(held).is_some_and(Shape::is_patched);
-        self.string_in(held).filter(|_| is_patched).map(|value| (value.to_vec(), held.expiry()))
+        match self.as_string(held).filter(|_| shape_of(held).is_some_and(Shape::is_patched))? {
+            Record { stamp, state: State::Value { bytes, expiry }, .. } => Some((stamp, (bytes.to_vec(), expiry))),
+            _ => None,
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Bitmaps, HyperLogLogs and strings that change in parts end as on one server, and become plain strings again.
 
-use node_store::{FeedItem, Sabotage, Store};
+use node_store::{FeedItem, Sabotage, Store, Vocabulary};
 use rand::{RngExt, seq::IndexedRandom};
 use rand_pcg::Pcg64Mcg;
 
@@ -44,6 +44,24 @@ fn delete_ends_what_is_older_and_the_expiry_stays() {
             assert_eq!(agreed(&regions, line, 30), reply, "{new} after {other}");
         }
     }
+}
+
+#[test]
+fn older_region_gets_a_string_again_that_an_earlier_patch_has_changed() {
+    let [us, eu, older] = &[1, 2, 3].map(|id| node(id, 3, 1_000));
+    run(us, "SET k a", 1);
+    settle(&[us, eu, older], 2);
+    // Neither has a link yet that tells it of the older region.
+    run(eu, "APPEND k e", 10);
+    run(us, "APPEND k u", 20);
+    let mut to_older = Link::new(us, older, 21);
+    to_older.feed.set_vocabulary(Vocabulary::Collections);
+    to_older.flow(21);
+    assert_eq!(run(older, "GET k", 22), ["au"]);
+    Link::new(eu, us, 30).flow(30);
+    to_older.flow(31);
+    Link::new(us, eu, 32).flow(32);
+    assert_eq!([us, eu, older].map(|store| run(store, "GET k", 33)), [["aeu"]; 3]);
 }
 
 #[test]
