@@ -129,8 +129,8 @@ impl Stripe {
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
         let is_traced =
             early || held.kind() == Kind::Tombstone && !held.is_collection() && self.knowledge.traces_deletes(slot);
-        let (writes, hash, traces) =
-            (self.writes_of(held), self.hash_of(handle), is_traced.then(|| self.traces_of(held)));
+        let traces = is_traced.then(|| self.traces_of(held, stamp.time <= self.settings.confirmed()));
+        let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
         let listed = self.knowledge.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
         if is_flushed {
@@ -157,12 +157,11 @@ impl Stripe {
     }
 
     /// Returns the traces that an entry leaves: one for each of its latest writes.
-    pub(super) fn traces_of(&self, entry: Entry<'_>) -> Vec<Trace> {
+    pub(super) fn traces_of(&self, entry: Entry<'_>, is_confirmed: bool) -> Vec<Trace> {
         let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }
-        let is_confirmed = entry.newest().time <= self.settings.confirmed();
         writes.iter().map(|write| key.by(write.origin.region(), is_confirmed)).collect()
     }
 

@@ -266,7 +266,8 @@ impl Stripe {
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
-                    let traces = self.traces_of(entry);
+                    // Other regions may still hold what is dropped here, whatever they have confirmed.
+                    let traces = self.traces_of(entry, false);
                     self.knowledge.note_lost(slot, stamp.time, true);
                     self.knowledge.add_traces(slot, &traces, stamp);
                     writes
