@@ -187,7 +187,7 @@ impl Region {
             let emit = |item: &FeedItem<'_>| parcels.push_mut(Parcel::of(item)).bytes();
             let is_between = self.make.is_busy && self.random.random_ratio(1, 2);
             let (_, settled) = source.outflow.fill(feed, store, clock.at(self.now), room, is_between, emit);
-            Frame::Batch { parcels, saw: Outflow::report(store), settled }
+            Frame::Batch { parcels, saw: source.outflow.report(store), settled }
         });
         self.send_and_pump(index, target, connection, frame);
     }

@@ -123,7 +123,10 @@ impl Inflow {
     pub fn handle_report(&mut self, store: &Store, report: &Seen) {
         let frontier = report.iter().map(|(_, time)| time).max().unwrap_or_default();
         match (&self.purpose, self.incarnation) {
-            (_, Some(incarnation)) => store.settings().set_frontier(report.at(incarnation.origin)),
+            (_, Some(incarnation)) => {
+                store.settings().set_frontier(report.at(incarnation.origin));
+                store.settings().set_confirmed(report.listed(store.origin()).unwrap_or_default());
+            }
             (Purpose::Move(moving), _) if frontier > self.frontier => {
                 self.frontier = frontier;
                 store.note_giver_frontier(&moving.slots, frontier);

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use clock::{Now, Origin};
+use clock::{Incarnation, Now, Origin, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Feed, FeedItem, Polled, Scope, Seen, SeenTable, Store};
 
@@ -72,9 +72,13 @@ impl Outflow {
         }
     }
 
-    /// Returns what batches report: the frontier, which a replica takes from its primary.
-    pub fn report(store: &Store) -> Seen {
-        [(store.origin(), store.settings().frontier())].into_iter().collect()
+    /// Returns what batches report: the frontier, in the name of this node's origin. A replica also gets the time of the
+    /// [confirmed](node_store::Settings::confirmed) writes, in the name of its own.
+    pub fn report(&self, store: &Store) -> Seen {
+        let (own, settings) = (store.origin(), store.settings());
+        let confirmed = (Origin::new(own.region(), Incarnation::UNBORN), settings.confirmed());
+        let is_told = self.target.purpose == Purpose::Follow && confirmed.1 > Time::ZERO;
+        [(own, settings.frontier())].into_iter().chain(is_told.then_some(confirmed)).collect()
     }
 
     /// Fills a batch of about `room` bytes. If that drains the feed, also returns what the other end has once it has
@@ -149,7 +153,32 @@ mod tests {
     use node_store::{FeedItem, SeenTable, Store, StoreOptions};
 
     use super::{Drops, Outflow, Target};
-    use crate::{Id, NodeId, Progress, Purpose, Run, Transfers};
+    use crate::{Assignment, Id, NodeId, Progress, Purpose, Run, ShardIncarnation, Transfers, feeds::Inflow};
+
+    #[test]
+    fn replica_knows_which_writes_are_confirmed() {
+        let (node, start) = (NodeId(Id::from_bytes([1; Id::BYTES])), Time::from_unix_ms(1_800_000_000_000));
+        let incarnation = ShardIncarnation::of_lone_node(RegionId::MIN, clock::State::FIRST, start);
+        let options = StoreOptions {
+            origin: incarnation.origin,
+            start,
+            peers: vec![],
+            stripes: 1,
+            log_records: 16,
+            hash_seed: 1,
+        };
+        let (primary, replica) = (Store::new(&options), Store::new(&options));
+        replica.follow(incarnation.origin, start);
+        let outflow = Outflow::new(Target { purpose: Purpose::Follow, node, address: "replica".into() });
+        let assignment = Assignment::Replica { incarnation, primary: node, address: "primary".into() };
+        let mut inflow = Inflow::accept(&assignment, node, Purpose::Follow).unwrap();
+        primary.settings().set_frontier(start);
+        for confirmed in [start.after(Duration::from_secs(9)), Time::ZERO] {
+            primary.settings().set_confirmed(confirmed);
+            inflow.handle_report(&replica, &outflow.report(&primary));
+            assert_eq!((replica.settings().frontier(), replica.settings().confirmed()), (start, confirmed));
+        }
+    }
 
     #[test]
     fn return_that_starts_again_skips_the_acknowledged_slots() {

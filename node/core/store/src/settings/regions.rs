@@ -73,11 +73,12 @@ impl Settings {
 
     /// Returns the time up to which the regions that are not away have confirmed the writes of this node; zero if none
     /// is away. It only chooses the kind of a [trace](crate::progress::Traces), and either kind is safe.
-    pub(crate) fn confirmed(&self) -> Time {
+    pub fn confirmed(&self) -> Time {
         Time::from_ntp64(self.confirmed.load(Relaxed))
     }
 
-    pub(crate) fn set_confirmed(&self, time: Time) {
+    /// Sets that time. A replica takes it from its primary.
+    pub fn set_confirmed(&self, time: Time) {
         self.confirmed.store(time.ntp64(), Relaxed);
     }
 

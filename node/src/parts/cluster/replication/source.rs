@@ -215,7 +215,7 @@ impl Source for Feeding<'_> {
     }
 
     fn report(&mut self, sender: &mut Sender, _: Now) -> Duration {
-        sender.set_row(Outflow::report(&self.shared.store));
+        sender.set_row(self.outflow.report(&self.shared.store));
         FRONTIER_INTERVAL
     }
 
