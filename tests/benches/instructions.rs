@@ -56,7 +56,7 @@ fn main() -> Result<()> {
         Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
         println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
     }
-    count_replication()
+    [Request::SET, Request("INCR count:#", 1)].into_iter().try_for_each(count_replication)
 }
 
 /// Returns the instructions of a request. It subtracts a short run from a long one, so connecting does not count.
@@ -70,15 +70,15 @@ fn count(node: &LoneNode, request: Request) -> Result<u64> {
     Ok((run(REQUESTS / 10 + REQUESTS)? - short) / REQUESTS)
 }
 
-/// Prints what a record costs the threads that run a link between two regions of one node.
-fn count_replication() -> Result<()> {
+/// Prints what a write costs the threads that run a link between two regions of one node.
+fn count_replication(request: Request) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = format!("--callgrind-out-file={}/counts.%p", dir.path().display());
     let wrapper = [&CALLGRIND[..], &[&file, "--trace-children=yes", "--trace-children-skip-by-arg=wan"]].concat();
-    let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=us-east,eu-west"]))?;
+    let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=us-east,eu-west", "--node-set=node.workers=1"]))?;
     let [sender, receiver] = [0, 1].map(|region| &lab.regions[region].nodes[0]);
     let write = || {
-        Flood::of_each(Request::SET, KEYS).send_all(sender.addr.parse::<SocketAddr>()?.port(), KEYS)?;
+        Flood::of_each(request, KEYS).send_all(sender.addr.parse::<SocketAddr>()?.port(), KEYS)?;
         lab.until_caught_up()
     };
     write()?;
@@ -86,7 +86,7 @@ fn count_replication() -> Result<()> {
     (0..ROUNDS).try_for_each(|_| write())?;
     let sent = dump(sender.pid, dir.path(), "Feed")? / (ROUNDS * KEYS);
     let received = dump(receiver.pid, dir.path(), "Intake")? / (ROUNDS * KEYS);
-    println!("a record on a link: {sent} to send, {received} to receive");
+    println!("{} on a link: {sent} to send, {received} to receive", request.0);
     Ok(())
 }
 

@@ -480,14 +480,8 @@ impl<'e> Edit<'e> {
 
     /// Ends the write. Returns whether it has changed anything.
     pub(crate) fn finish(self) -> bool {
-        let head = &mut self.collection.head;
-        if let Some(expiry) = head.expiry.filter(|_| self.has_written && self.is_served) {
-            if head.end().is_some_and(|end| end < self.stamp) {
-                // Stamps are ahead of the clock. The expiry has to end this write all the same.
-                head.give_expiry(self.stamp, Some(expiry));
-            } else if self.fetches && head.expiry_stamp < self.stamp {
-                head.kept = Some((self.stamp, expiry));
-            }
+        if self.has_written && self.is_served {
+            self.collection.head.keep_expiry(self.stamp, self.fetches);
         }
         self.has_written
     }
@@ -516,8 +510,7 @@ impl<'e> Edit<'e> {
             collection.members.reset(self.shape);
             collection.clear(collection.head.top.min(under));
         }
-        (collection.head.top, collection.head.late) = (self.stamp, 0);
-        collection.head.note(self.stamp);
+        collection.head.note_write(self.stamp);
     }
 
     /// Begins a collection that no reader has seen.

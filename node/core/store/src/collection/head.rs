@@ -271,6 +271,26 @@ impl Head {
         is_new
     }
 
+    /// Notes a client's write.
+    #[inline]
+    pub(super) fn note_write(&mut self, stamp: Stamp) {
+        (self.top, self.late) = (stamp, 0);
+        self.note(stamp);
+    }
+
+    /// Makes the expiry end a client's write that has seen it. If other regions `know_kept` expiries, that also holds
+    /// after a concurrent delete.
+    #[inline]
+    pub(super) fn keep_expiry(&mut self, stamp: Stamp, know_kept: bool) {
+        let Some(expiry) = self.expiry else { return };
+        if self.end().is_some_and(|end| end < stamp) {
+            // Stamps are ahead of the clock. The expiry has to end this write all the same.
+            self.give_expiry(stamp, Some(expiry));
+        } else if know_kept && self.expiry_stamp < stamp {
+            self.kept = Some((stamp, expiry));
+        }
+    }
+
     /// Notes that a write is missing here.
     pub(crate) fn lack(&mut self, stamp: Stamp) {
         if stamp > self.cleared && self.lacks.note(stamp) {

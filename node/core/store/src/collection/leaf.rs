@@ -298,10 +298,21 @@ impl<'a> Iterator for Unpacking<'a> {
 
 /// Appends a member to a leaf.
 pub(super) fn append(leaf: &mut Vec<u8>, member: &Member<'_>) {
-    if leaf.is_empty() {
+    append_at(leaf, 0, member);
+}
+
+/// Appends a leaf with one member to other bytes.
+pub(super) fn append_alone(out: &mut Vec<u8>, member: &Member<'_>) {
+    append_at(out, out.len(), member);
+}
+
+/// Appends a member to the leaf that begins at an offset.
+#[inline(always)]
+fn append_at(leaf: &mut Vec<u8>, start: usize, member: &Member<'_>) {
+    if leaf.len() == start {
         leaf.extend_from_slice(&member.stamp.to_bytes());
     }
-    let Encoded { front, name, stamp, .. } = Encoded::new(member, Leaf(leaf));
+    let Encoded { front, name, stamp, .. } = Encoded::new(member, Leaf(&leaf[start..]));
     let put = |leaf: &mut Vec<u8>, bytes: &[u8]| {
         if !bytes.is_empty() {
             leaf.extend_from_slice(bytes);

@@ -32,6 +32,7 @@
 //! drain     removals of what a client has read
 //! patches   strings that change in parts
 //! edit      a client's write
+//! counter   a short way for increments
 //! piece     what a feed sends
 //! merge     what the receiver makes of it
 //! remainder writes to a collection that was dropped here
@@ -43,6 +44,7 @@
 mod adopt;
 mod cells;
 mod coding;
+mod counter;
 mod drain;
 mod edit;
 mod ending;
@@ -77,6 +79,7 @@ use self::{
     tally::Tally,
 };
 pub(crate) use self::{
+    counter::Counter,
     drain::Reading,
     edit::Sharing,
     ending::Expiries,
@@ -150,10 +153,7 @@ impl Collection {
     #[inline]
     pub(crate) fn store(&self, out: &mut Vec<u8>, greatest: Stamp, number: Option<u32>) {
         if let Some(([live, all], leaf)) = self.members.packed() {
-            out.extend([self.members.shape as u8, live, all, 0, 0]);
-            self.head.write(out, greatest);
-            let length = (out.len() - HEAD_AT) as u16;
-            out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
+            put_small(out, [self.members.shape as u8, live, all], &self.head, greatest);
             out.extend_from_slice(leaf.0);
         } else {
             let [a, b, c, d] = number.unwrap_or_default().to_le_bytes();
@@ -313,6 +313,15 @@ impl Collection {
             None => {}
         }
     }
+}
+
+/// Begins the value of a small collection, up to its leaf.
+#[inline(always)]
+fn put_small(out: &mut Vec<u8>, [shape, live, all]: [u8; 3], head: &Head, greatest: Stamp) {
+    out.extend_from_slice(&[shape, live, all, 0, 0]);
+    head.write(out, greatest);
+    let length = (out.len() - HEAD_AT) as u16;
+    out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
 }
 
 impl<'a> Stored<'a> {

@@ -83,13 +83,7 @@ impl Stripe {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
-        let settled = match shape {
-            // A consumer group would skip entries if this were too high, which the frontier may be.
-            Shape::Stream => self.knowledge.arrived(at.slot),
-            _ if self.settings.is_sabotaged(Sabotage::EarlyFold) => Time::MAX,
-            _ => self.settings.frontier(),
-        };
-        let times = (stamp, now, settled);
+        let times = (stamp, now, self.settled_for(at.slot, shape));
         let sharing = self.sharing(key);
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
         let mut edit = Edit::new(&mut open.collection, shape, times, sharing, is_served)
@@ -179,12 +173,35 @@ impl Stripe {
                 _ => Ok(()),
             };
         };
+        self.note_client_write(at, key, stamp);
+        self.store_open(at, key, open, Some(now)).map_err(|HeapFull| EditError::HeapFull)
+    }
+
+    /// Takes the empty buffer for the value of an entry.
+    pub(super) fn take_buffer(&mut self) -> Vec<u8> {
+        self.collections.value.clear();
+        mem::take(&mut self.collections.value)
+    }
+
+    /// Logs and counts a client's change of a collection.
+    #[inline]
+    pub(super) fn note_client_write(&mut self, at: Address, key: &[u8], stamp: Stamp) {
         if self.fills.are_used() {
             self.replace_fill(at, key);
         }
         self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
         self.counters.writes += 1;
-        self.store_open(at, key, open, Some(now)).map_err(|HeapFull| EditError::HeapFull)
+    }
+
+    /// Returns what an edit of this shape takes for [settled](Edit::settled).
+    #[inline]
+    pub(super) fn settled_for(&self, slot: Slot, shape: Shape) -> Time {
+        match shape {
+            // A consumer group would skip entries if this were too high, which the frontier may be.
+            Shape::Stream => self.knowledge.arrived(slot),
+            _ if self.settings.is_sabotaged(Sabotage::EarlyFold) => Time::MAX,
+            _ => self.settings.frontier(),
+        }
     }
 
     /// Returns whether other regions bring back what this one drops of a key, so that it may be a remainder.
@@ -332,8 +349,7 @@ impl Stripe {
         let number = collection
             .is_large()
             .then(|| open.number.unwrap_or_else(|| self.collections.new_number((at.slot, Database::split(key).0))));
-        let mut value = mem::take(&mut self.collections.value);
-        value.clear();
+        let mut value = self.take_buffer();
         collection.store(&mut value, stamp, number);
         let expiry = collection.head.expiry.filter(|_| kind == Kind::Value);
         let record = Record { key, stamp, state: State::Value { bytes: &value, expiry } };
@@ -380,7 +396,8 @@ impl Stripe {
         }
     }
 
-    fn write_collection(
+    #[inline]
+    pub(super) fn write_collection(
         &mut self,
         at: Address,
         found: Option<Handle>,
@@ -428,7 +445,8 @@ impl Stripe {
         Ok(handle)
     }
 
-    fn note_stored(&mut self, at: Address, time: Time, expiry: Option<Expiry>, fields: Option<Expiries>) {
+    #[inline]
+    pub(super) fn note_stored(&mut self, at: Address, time: Time, expiry: Option<Expiry>, fields: Option<Expiries>) {
         let table = self.table_mut(at.slot);
         table.newest = table.newest.max(time);
         self.note_due(at.slot, expiry);

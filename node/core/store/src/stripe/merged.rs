@@ -163,7 +163,7 @@ impl Stripe {
     }
 
     /// Logs what a merge has changed.
-    fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
+    pub(super) fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
         let is_old = merged.stamps.iter().any(|[least, _]| self.knowledge.has_seen(at.slot, *least));
         for &[least, greatest] in &merged.stamps {
             for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {

@@ -17,6 +17,7 @@ mod census;
 mod collections;
 mod compact;
 mod compress;
+mod counters;
 mod drains;
 mod events;
 mod evict;

@@ -86,6 +86,10 @@ impl Stripe {
             _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
         }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
+        if let Some(followed) = found.filter(|_| staged.is_none()).and_then(|held| self.follow_counter(&arrival, held))
+        {
+            return followed;
+        }
         let conflict =
             found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));
         conflict.into_iter().for_each(|conflict| self.note_conflict(key, conflict, now));

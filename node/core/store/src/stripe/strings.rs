@@ -36,6 +36,9 @@ impl Stripe {
         now: Time,
     ) -> Result<Option<Amount>, EditError> {
         let is_shared = self.sharing(key) == Sharing::Regions && self.settings.takes_collections(now);
+        if is_shared && let Some(added) = self.add_to_counter(at, key, amount, now) {
+            return added.map(Some).map_err(|HeapFull| EditError::HeapFull);
+        }
         if !is_shared || !self.can_be(Shape::Counter, at, key, now) {
             return self.write(at, key, sum, expiry, now).map(|_| None).map_err(|HeapFull| EditError::HeapFull);
         }

@@ -1,0 +1,124 @@
+//! The usual life of a counter: it is complete, and only grows.
+//!
+//! Increments are the commonest writes to a collection. Here they go from one stored value to the next, without opening
+//! the collection. This adds no rule: each step gives what an [edit](super::Edit) or a [merge](super::merge) would, or
+//! declines. Builds with debug assertions compare the two.
+
+use clock::{Stamp, Time};
+
+use super::{
+    Collection, Content, Edit, Facts, Head, Merged, Shape, Sharing, Stored,
+    leaf::{self, Member},
+    piece::Extent,
+    put_small,
+    tally::Tally,
+};
+use crate::{limits::PACKED_BYTES_MAX, types::sum::Amount};
+
+/// A complete counter that lies in its entry.
+pub(crate) struct Counter<'a> {
+    pub(crate) head: Head,
+    member: Member<'a>,
+    stored: Stored<'a>,
+}
+
+/// The shape of a counter, and its numbers of live and of all members.
+const FRONT: [u8; 3] = [Shape::Counter as u8, 1, 1];
+/// A longer leaf may have to leave its entry.
+const LEAF_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
+
+impl<'a> Counter<'a> {
+    /// Reads a collection that readers see, if it is such a counter.
+    #[inline(always)]
+    pub(crate) fn of(stored: Stored<'a>) -> Option<Self> {
+        let leaf = stored.value.starts_with(&FRONT).then(|| stored.leaf()).filter(|it| it.0.len() <= LEAF_BYTES_MAX)?;
+        let mut counter = Self { head: Head::EMPTY, member: leaf.members().next()?, stored };
+        stored.read_head(&mut counter.head);
+        let head = &counter.head;
+        (head.dropped == Time::ZERO && head.lacks.0.is_empty() && !head.awaits_creation()).then_some(counter)
+    }
+
+    /// Counts a client's increment, as [`Edit::add`] does. Appends the value of the entry to `out`, and returns the sum.
+    pub(crate) fn add(
+        &mut self,
+        amount: &[u8],
+        times @ (stamp, _, settled): (Stamp, Time, Time),
+        out: &mut Vec<u8>,
+    ) -> Option<Amount> {
+        let mut tally = Tally::of(Some(self.member));
+        tally.add(Shape::Counter, amount, stamp, [settled, Time::ZERO])?;
+        let written = tally.write(Shape::Counter)?;
+        let member = written.member(b"");
+        let sum = member.value?;
+        self.head.note_write(stamp);
+        self.head.keep_expiry(stamp, true);
+        put_small(out, FRONT, &self.head, self.head.greatest());
+        leaf::append_alone(out, &member);
+        debug_assert!(self.is_result(member, |general| {
+            let mut edit = Edit::new(general, Shape::Counter, times, Sharing::Regions, true).fetching(true);
+            edit.add(b"", amount, sum);
+            edit.finish()
+        }));
+        Some(sum.into())
+    }
+
+    /// Merges a copy of the same counter that has all that is here, and further increments. Appends the value of the
+    /// entry to `out`.
+    pub(crate) fn follow<'f>(
+        &mut self,
+        piece: &Content<'_>,
+        facts: impl FnOnce(&Head) -> Facts<'f>,
+        out: &mut Vec<u8>,
+    ) -> Option<Merged> {
+        let (Some(member), None) = (piece.leaf.members().next(), piece.leaf.packed().nth(1)) else { return None };
+        let (head, sent) = (&mut self.head, &piece.head);
+        let is_copy = matches!(piece.extent, Extent::Whole { to: None, .. }) && piece.begins_copy();
+        let is_live = member.name.is_empty() && member.value.is_some() && piece.leaf.0.len() <= LEAF_BYTES_MAX;
+        let is_in_doubt = || sent.gone > head.cleared && self.member.oldest().time <= sent.gone.time;
+        if !(is_copy && is_live && head.is_continued_by(sent)) || is_in_doubt() {
+            return None;
+        }
+        let writes = Tally::growth(self.member, member, head.cleared.max(head.gone))?;
+        let mut merged = Merged { has_changed: true, ..Merged::default() };
+        for write in writes {
+            head.note(write);
+            merged.note(write);
+        }
+        sent.latest.iter().filter(|write| head.note(*write)).for_each(|write| merged.note(write));
+        (head.top, head.kept, head.late) = (sent.top, sent.kept, 0);
+        put_small(out, FRONT, head, head.greatest());
+        out.extend_from_slice(piece.leaf.0);
+        debug_assert!(self.is_result(member, |general| {
+            let full = general.merge(piece, &facts(&general.head.clone()));
+            general.head.late = 0;
+            let asks_more = full.is_regained || full.is_missed || full.wants_copy || full.conflict.is_some();
+            full.stamps == merged.stamps && !asks_more
+        }));
+        Some(merged)
+    }
+
+    /// Returns whether a `step` succeeds on the stored collection, and leaves this head and this member.
+    fn is_result(&self, member: Member<'_>, step: impl FnOnce(&mut Collection) -> bool) -> bool {
+        let mut general = Collection::new();
+        general.load(self.stored);
+        let is_same = |it: Member<'_>| (it.value, it.stamp, it.tally) == (member.value, member.stamp, member.tally);
+        step(&mut general) && general.head == self.head && general.members.view().member(b"").is_some_and(is_same)
+    }
+}
+
+impl Head {
+    /// Returns whether the head of a whole copy only names later writes, and has ended nothing more.
+    #[inline]
+    fn is_continued_by(&self, sent: &Self) -> bool {
+        let kept = |head: &Self| head.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp);
+        sent.top > self.greatest()
+            && (sent.cleared, sent.born, sent.named) == (self.cleared, self.born, self.named)
+            && (sent.expiry, sent.expiry_stamp, sent.extended) == (self.expiry, self.expiry_stamp, self.extended)
+            && (sent.kept == self.kept
+                || kept(sent) > kept(self).max(self.gone).max(self.cleared).max(self.expiry_stamp))
+            && (sent.gone <= self.gone && sent.resent <= self.resent && sent.is_anew <= self.is_anew)
+            && (sent.lacks.0.is_empty() && sent.lost.max(sent.dropped) == Time::ZERO)
+            && self.latest.iter().all(|write| sent.latest.covers(write))
+            && self.end().is_none_or(|end| end >= self.named)
+    }
+}
