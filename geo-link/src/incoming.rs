@@ -11,12 +11,12 @@ use geo_link_core::{
     limits::ANSWER_DELAY,
     link::{CloneProgress, Incoming, LinkId, Wish},
     stream::{
-        Applied, BodyError, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink,
-        StreamEnd,
+        Applied, BodyError, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Section,
+        Sink, StreamEnd,
     },
 };
 use node_protocol::slot::SlotSet;
-use node_store::{Changes, FeedItem};
+use node_store::{Changes, Crew, FeedItem};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::watch,
@@ -179,6 +179,17 @@ impl Sink for Link<'_> {
             changes.add(store, item, |change| self.take(receiver, id, change, now))?;
         }
         changes.end(store, |change| self.take(receiver, id, change, now))
+    }
+
+    fn threads(&self) -> usize {
+        self.region.store.crew().map_or(1, Crew::threads)
+    }
+
+    fn apply_sections(&mut self, sections: &[Section], receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
+        if self.stream.owned_slots_changed(&self.region.store) {
+            return Err(StreamEnd::Moved);
+        }
+        self.stream.take_sections(receiver, &self.region.store, sections, now)
     }
 
     fn applied(&mut self, applied: Applied) {

@@ -51,13 +51,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
     }
 
     /// Returns the buffer for bytes to send.
-    pub(crate) const fn out(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn out(&mut self) -> &mut Vec<u8> {
+        self.drop_written();
         &mut self.out
     }
 
     /// Returns the received bytes, and the buffer for bytes to send if it has room.
     pub(crate) fn buffers(&mut self) -> (&mut Inbox, Option<&mut Vec<u8>>) {
         let has_room = self.has_room();
+        self.drop_written();
         (&mut self.inbox, has_room.then_some(&mut self.out))
     }
 
@@ -107,6 +109,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
         }
         let has_read = wants_bytes && self.poll_read_in(cx).map_err(|error| self.unwritable.take().unwrap_or(error))?;
         if has_read || self.has_room() != had_room { Poll::Ready(Ok(has_read)) } else { Poll::Pending }
+    }
+
+    /// Keeps the buffer from growing while the socket never takes all of it.
+    fn drop_written(&mut self) {
+        if self.written >= OUTBOX_BYTES_MAX && self.has_room() {
+            self.out.drain(..std::mem::take(&mut self.written));
+        }
     }
 
     fn poll_write_out(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -210,6 +219,23 @@ mod tests {
             tokio::select! {
                 has_read = near.turn(true) => assert!(!has_read.unwrap() && near.has_room()),
                 () = reading => panic!("the connection has ended"),
+            }
+        });
+    }
+
+    #[test]
+    fn buffer_stays_bounded_although_it_never_gets_empty() {
+        run(async {
+            let [mut near, mut far] = pipes();
+            for _ in 0..10 {
+                let out = near.out();
+                assert!(out.len() < 2 * OUTBOX_BYTES_MAX, "{}", out.len());
+                out.resize(out.len() + OUTBOX_BYTES_MAX + 1_000, 0);
+                let reading = async { while far.turn(true).await.is_ok() {} };
+                tokio::select! {
+                    has_read = near.turn(true) => assert!(!has_read.unwrap()),
+                    () = reading => panic!("the connection has ended"),
+                }
             }
         });
     }

@@ -33,6 +33,34 @@ pub const FRAGMENTS_SINCE: u16 = 5;
 /// The first version with the traces of what was forgotten early, and with remainders of collections.
 pub const TRACES_SINCE: u16 = 6;
 
+/// The first version whose batches have sections.
+pub const SECTIONS_SINCE: u16 = 6;
+
+/// A stream is quick if it reads a full batch in this time, or one item in [`QUICK_ITEM`]. That is several times what one
+/// thread needs to apply the slowest ones. A link that takes longer is too thin for the large batches that sections make.
+pub const QUICK_BATCH: Duration = Duration::from_millis(16);
+
+/// See [`QUICK_BATCH`].
+pub const QUICK_ITEM: Duration = Duration::from_micros(16);
+
+/// If a stream sends an item in less than this time, one thread may not keep up at the other end. The stream then
+/// stretches its `batch_delay`, so that its batches are large enough for sections.
+pub const SURGE_ITEM: Duration = Duration::from_micros(4);
+
+/// By how much work a stream has to be ahead of such a rate, and by how much it may be. The second is the longest time
+/// that a burst is remembered.
+pub const RATE_LEAD: RangeInclusive<Duration> = Duration::from_millis(16)..=Duration::from_millis(250);
+
+/// With fewer items to send, sections would be too short to be worth their wake-ups and their worse compression.
+pub const SECTIONS_ITEMS_MIN: u64 = 2_000;
+
+/// How many items of sections each thread applies before other streams get a turn.
+pub const SECTION_ITEMS_PER_TURN: usize = 1_024;
+
+/// The most owners to which a gateway passes a section unopened. Each of them reads all of it. Policy: the gateway
+/// divides the items itself.
+pub const SECTION_OWNERS_MAX: usize = 3;
+
 /// How long a full node waits at least before it asks again for the additions that it has passed over. The sender then
 /// sends all of them, although only some may fit.
 pub const ADDITIONS_RETRY: Duration = Duration::from_secs(1);

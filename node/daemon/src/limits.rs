@@ -145,6 +145,9 @@ const _: () = assert!(DRAIN_MAX.as_millis() + raft::limits::END_MAX.as_millis() 
 
 const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_cluster::limits::GATEWAY_SILENCE_MAX.as_millis());
 
+/// A node with fewer workers has no crew. One thread keeps up with them, and a crew costs a tenth more processor time.
+pub(crate) const CREW_THREADS_MIN: usize = 4;
+
 #[cfg(test)]
 mod tests {
     use super::{LEAVE_MAX, STOP_MAX};

@@ -206,6 +206,9 @@ impl Loader {
     pub fn apply(&mut self, block: &Block, store: &Store, now: Now) -> Result<(), ReadError> {
         let malformed = |error| ReadError::Batch(block.place, error);
         let batch = self.unpacker.unpack(block.checked()?, BATCH_BYTES_MAX).map_err(malformed)?;
+        if !batch.sections.is_empty() {
+            return Err(malformed(Malformed::Payload("batch", "a file has no sections".to_owned())));
+        }
         let (mut changes, seen) = (Changes::default(), Seen::new());
         let mut take = |change: &[FeedItem<'_>]| {
             self.intake.take_change(store, change, &seen, now).map_err(|HeapFull| ReadError::HeapFull)

@@ -213,7 +213,14 @@ pub fn link_receiver(bytes: &[u8]) {
                 receiver.welcome(NOW, Want::Resume(SeenTable::new(SlotRange::ALL)));
             }
         }
-        if let Some(batch) = receiver.poll_batch(NOW) {
+        if let Some(mut batch) = receiver.poll_batch(NOW) {
+            let sections = batch.sections.make_contiguous();
+            let taken = receiver.take_sections(sections, &mut intake, &store, NOW, &|item| {
+                check_own(store.origin(), &item, |slot| store.promised_in(slot)).map(|()| item)
+            });
+            if taken.is_err() {
+                return;
+            }
             for item in batch.items() {
                 let Ok(item) = item else { return };
                 let is_entitled = check_own(store.origin(), &item, |slot| store.promised_in(slot));

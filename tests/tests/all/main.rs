@@ -52,6 +52,7 @@ mod restamp;
 mod restart;
 mod scenarios;
 mod scripts;
+mod sections;
 mod snapshots;
 mod told_to_end;
 mod transfer;

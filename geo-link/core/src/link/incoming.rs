@@ -14,7 +14,13 @@
 //! A store that may evict nothing [passes over additions](Intake::is_behind). Once it has room, and the sender has sent
 //! everything else, it welcomes the sender again.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use clock::Now;
 use node_protocol::slot::SlotSet;
@@ -24,7 +30,7 @@ use serde::Serialize;
 use crate::{
     limits::ADDITIONS_RETRY,
     link::{LinkId, Links, Wish, check_own, entitlement::of_known_regions},
-    stream::{Applied, Lack, Malformed, Receiver, ReceiverEvent},
+    stream::{Applied, Lack, Malformed, Receiver, ReceiverEvent, Section, StreamEnd},
 };
 
 /// The receiving end of a stream; see the module documentation.
@@ -225,8 +231,32 @@ impl Incoming {
         item: FeedItem<'i>,
     ) -> Result<FeedItem<'i>, Malformed> {
         receiver.check(&item)?;
-        check_own(store.origin(), &item, |slot| store.promised_in(slot))?;
-        Ok(of_known_regions(item, |region| matrix.knows(region)))
+        entitled(store, matrix, item)
+    }
+
+    /// Vets and applies sections.
+    ///
+    /// # Errors
+    /// As for [`vet`](Self::vet) and [`take_change`](Self::take_change).
+    pub fn take_sections(
+        &mut self,
+        receiver: &mut Receiver,
+        store: &Store,
+        sections: &[Section],
+        now: Now,
+    ) -> Result<(), StreamEnd> {
+        if self.admitted.is_none() {
+            return Ok(());
+        }
+        let (matrix, scanned) = (store.matrix(), AtomicUsize::new(self.scanned.slots));
+        let taken = receiver.take_sections(sections, &mut self.intake, store, now, &|item| {
+            if matches!(item, FeedItem::SlotEnd { .. }) {
+                scanned.fetch_add(1, Relaxed);
+            }
+            entitled(store, &matrix, item)
+        });
+        self.scanned.slots = scanned.into_inner().min(self.scanned.of);
+        taken
     }
 
     /// Applies a change whose items were [vetted](Self::vet). If it says for which slots the sender speaks, returns
@@ -303,6 +333,13 @@ impl Incoming {
     pub fn poll_timeout<E>(&self, links: &Links<E>) -> Option<Duration> {
         links.wish_timeout().filter(|_| self.waits())
     }
+}
+
+/// Returns what counts of an item from another region.
+#[inline]
+fn entitled<'i>(store: &Store, matrix: &Matrix, item: FeedItem<'i>) -> Result<FeedItem<'i>, Malformed> {
+    check_own(store.origin(), &item, |slot| store.promised_in(slot))?;
+    Ok(of_known_regions(item, |region| matrix.knows(region)))
 }
 
 #[cfg(test)]

@@ -9,8 +9,10 @@
 //! smaller. Since the hash covers the uncompressed body, it also detects errors of the compressor; TLS protects the
 //! transfer. Unpacking reverses these steps and returns a [`Batch`], whose items borrow from the unpacked bytes.
 //! Buffers are reused. An [`Unpacker`] has to get all batches of its connection, in order.
+//!
+//! A batch may have [sections](Section) before its body. They stay packed until they are applied.
 
-use std::mem;
+use std::{collections::VecDeque, mem};
 
 use clock::{Origin, Time};
 use serde::{Deserialize, Serialize};
@@ -19,12 +21,14 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     limits::{
         BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LARGE_ITEM_BYTES, LZ4_RATIO_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+        SECTIONS_SINCE,
     },
     stream::{
         BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange,
         codec::{Dictionary, FRAGMENTED, STORED},
         frame::{put_frame, put_payload, read_payload},
         row::{Row, SeenRow, read_origin},
+        section::{Section, SectionWire},
     },
 };
 
@@ -51,23 +55,27 @@ pub struct Envelope {
 
 /// The wire format of the envelope and the body. Positional: new fields are added at the end, with a default.
 #[derive(Serialize, Deserialize)]
-struct Wire<'a>(
-    u16,                                                                                                // version
-    u16,                                                                                                // origin
-    u64,                                                                                                // epoch
-    u64,                                                                                                // sequence
-    u32,                                                                                                // round
-    u32,                                                                                                // count
-    u64,                                                                                                // first
-    u64,                                                                                                // last
-    u8,                                                                                                 // codec
-    u32,                                                                                                // raw length
-    u64,                                             // xxh3 of the raw body
-    u64,                                             // sent
-    Row,                                             // seen
-    #[serde(borrow, with = "serde_bytes")] &'a [u8], // body
-    #[serde(borrow, default, with = "serde_bytes", skip_serializing_if = "<[u8]>::is_empty")] &'a [u8], // fragment
-);
+struct Wire<'a> {
+    version: u16,
+    origin: u16,
+    epoch: u64,
+    sequence: u64,
+    round: u32,
+    count: u32,
+    first: u64,
+    last: u64,
+    codec: u8,
+    raw_bytes: u32,
+    hash: u64,
+    sent: u64,
+    seen: Row,
+    #[serde(borrow, with = "serde_bytes")]
+    body: &'a [u8],
+    #[serde(borrow, default, with = "serde_bytes", skip_serializing_if = "Option::is_none")]
+    fragment: Option<&'a [u8]>,
+    #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
+    sections: Vec<SectionWire<'a>>,
+}
 
 /// The size of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,6 +86,16 @@ pub struct Packed {
     pub raw_bytes: usize,
     /// The size of the frame, in bytes.
     pub wire_bytes: usize,
+}
+
+impl Packed {
+    /// Adds the items of sections that the frame has.
+    fn with(mut self, sections: &[Section]) -> Self {
+        for Summary { count, raw_bytes, .. } in sections.iter().map(Section::summary) {
+            (self.count, self.raw_bytes) = (self.count + count, self.raw_bytes + raw_bytes);
+        }
+        self
+    }
 }
 
 /// Packs batches.
@@ -103,34 +121,39 @@ impl Packer {
     /// Appends the contents of `body` to `out` as a frame, and empties `body`. The range in `envelope` is ignored; the
     /// frame contains the body's.
     pub fn pack(&mut self, envelope: &Envelope, body: &mut BodyWriter, out: &mut Vec<u8>) -> Packed {
-        self.pack_with(envelope, body, &[], out)
+        self.pack_with(envelope, body, Extras::default(), out)
     }
 
-    /// As [`pack`](Self::pack), and adds a fragment of a [`LongBody`].
-    pub(super) fn pack_with(
+    /// As [`pack`](Self::pack), with a fragment or with sections.
+    pub(crate) fn pack_with(
         &mut self,
         envelope: &Envelope,
         body: &mut BodyWriter,
-        fragment: &[u8],
+        extras: Extras<'_>,
         out: &mut Vec<u8>,
     ) -> Packed {
         let summary = Summary::finish(body, &mut self.raw);
         self.follow(envelope);
-        let (codec, bytes) = if self.is_plain {
+        let coded = if self.is_plain {
             (STORED, &self.raw[..])
         } else {
             self.dictionary.compress(&self.raw, &mut self.compressed)
         };
-        let packed = summary.put(envelope, codec, [bytes, fragment], out);
+        let packed = summary.put(envelope, coded, extras, out);
         give_back(&mut self.raw);
         give_back(&mut self.compressed);
         packed
     }
 
     /// Appends the frame that ends a long body.
-    pub(super) fn pack_long(&mut self, envelope: &Envelope, body: &LongBody, out: &mut Vec<u8>) -> Packed {
+    pub(super) fn pack_long(
+        &mut self,
+        envelope: &Envelope,
+        LongBody { body, sent }: &LongBody,
+        out: &mut Vec<u8>,
+    ) -> Packed {
         self.follow(envelope);
-        body.summary.put(envelope, body.codec | FRAGMENTED, [&body.bytes[body.sent..], &[]], out)
+        body.summary.put(envelope, (body.codec | FRAGMENTED, &body.bytes[*sent..]), Extras::default(), out)
     }
 
     fn follow(&mut self, envelope: &Envelope) {
@@ -142,11 +165,11 @@ impl Packer {
 
 /// What the envelope says of a body.
 #[derive(Clone, Copy, Debug)]
-struct Summary {
-    count: usize,
-    range: TimeRange,
-    raw_bytes: usize,
-    hash: u64,
+pub(super) struct Summary {
+    pub(super) count: usize,
+    pub(super) range: TimeRange,
+    pub(super) raw_bytes: usize,
+    pub(super) hash: u64,
 }
 
 impl Summary {
@@ -157,40 +180,65 @@ impl Summary {
         Self { count, range, raw_bytes: raw.len(), hash: xxh3_64(raw) }
     }
 
-    fn put(self, envelope: &Envelope, codec: u8, [body, fragment]: [&[u8]; 2], out: &mut Vec<u8>) -> Packed {
-        let (Self { count, range, raw_bytes, hash }, start) = (self, out.len());
-        let wire = Wire(
-            envelope.version,
-            envelope.origin.bits(),
-            envelope.epoch,
-            envelope.sequence,
-            envelope.round,
-            count as u32,
-            range.first.ntp64(),
-            range.last.ntp64(),
+    /// Reads the fields of the wire format.
+    pub(super) const fn of_wire(count: u32, [first, last]: [u64; 2], raw_bytes: u32, hash: u64) -> Self {
+        let range = TimeRange { first: Time::from_ntp64(first), last: Time::from_ntp64(last) };
+        Self { count: count as usize, range, raw_bytes: raw_bytes as usize, hash }
+    }
+
+    /// Checks that a restored body is the one described, and finds its columns.
+    pub(super) fn check(self, raw: &[u8]) -> Result<Layout, Malformed> {
+        if xxh3_64(raw) != self.hash {
+            return Err(Malformed::Checksum);
+        }
+        let layout = Layout::of(raw, self.count)?;
+        if layout.range() == self.range { Ok(layout) } else { Err(BodyError::Range.into()) }
+    }
+
+    fn put(self, envelope: &Envelope, (codec, body): (u8, &[u8]), extras: Extras<'_>, out: &mut Vec<u8>) -> Packed {
+        let (Self { count, range, raw_bytes, hash }, Extras { fragment, sections }) = (self, extras);
+        let wire = Wire {
+            version: envelope.version,
+            origin: envelope.origin.bits(),
+            epoch: envelope.epoch,
+            sequence: envelope.sequence,
+            round: envelope.round,
+            count: count as u32,
+            first: range.first.ntp64(),
+            last: range.last.ntp64(),
             codec,
-            raw_bytes as u32,
+            raw_bytes: raw_bytes as u32,
             hash,
-            envelope.sent.ntp64(),
-            envelope.seen.as_ref().map_or_else(Row::default, SeenRow::to_wire),
+            sent: envelope.sent.ntp64(),
+            seen: envelope.seen.as_ref().map_or_else(Row::default, SeenRow::to_wire),
             body,
-            fragment,
-        );
+            fragment: Some(fragment).filter(|_| !fragment.is_empty() || !sections.is_empty()),
+            sections: sections.iter().map(Section::to_wire).collect(),
+        };
+        let start = out.len();
+        out.reserve(wire.sections.iter().map(SectionWire::bytes).sum());
         put_frame(out, FrameKind::Batch, |out| put_payload(out, &wire));
-        Packed { count, raw_bytes, wire_bytes: out.len() - start }
+        Packed { count, raw_bytes, wire_bytes: out.len() - start }.with(sections)
     }
 }
 
-/// A compressed body whose first bytes travel with earlier batches, as fragments.
-#[derive(Debug)]
-pub(super) struct LongBody {
-    summary: Summary,
-    codec: u8,
-    bytes: Vec<u8>,
-    sent: usize,
+/// What a batch carries beside its body.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Extras<'a> {
+    /// The next bytes of a [`LongBody`].
+    pub(crate) fragment: &'a [u8],
+    pub(crate) sections: &'a [Section],
 }
 
-impl LongBody {
+/// A body that is packed by itself, without the dictionary of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct Standalone {
+    pub(super) summary: Summary,
+    pub(super) codec: u8,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Standalone {
     /// Takes the contents of `body`.
     pub(super) fn of(body: &mut BodyWriter) -> Self {
         let (mut raw, mut compressed) = (Vec::with_capacity(body.bytes() + LENGTHS_BYTES_MAX), Vec::new());
@@ -199,23 +247,37 @@ impl LongBody {
         let length = bytes.len();
         let mut bytes = if codec == STORED { raw } else { compressed };
         bytes.truncate(length);
-        Self { summary, codec, bytes, sent: 0 }
+        Self { summary, codec, bytes }
+    }
+}
+
+/// A compressed body whose first bytes travel with earlier batches, as fragments.
+#[derive(Debug)]
+pub(super) struct LongBody {
+    body: Standalone,
+    sent: usize,
+}
+
+impl LongBody {
+    /// Takes the contents of `body`.
+    pub(super) fn of(body: &mut BodyWriter) -> Self {
+        Self { body: Standalone::of(body), sent: 0 }
     }
 
     pub(super) const fn raw_bytes(&self) -> usize {
-        self.summary.raw_bytes
+        self.body.summary.raw_bytes
     }
 
     /// Returns how many bytes are in no fragment yet.
     pub(super) const fn unsent(&self) -> usize {
-        self.bytes.len() - self.sent
+        self.body.bytes.len() - self.sent
     }
 
     /// Returns the next bytes, `most` at most.
     pub(super) fn take_fragment(&mut self, most: usize) -> &[u8] {
         let start = self.sent;
         self.sent += most.min(self.unsent());
-        &self.bytes[start..self.sent]
+        &self.body.bytes[start..self.sent]
     }
 }
 
@@ -238,6 +300,8 @@ pub struct Batch {
     pub packed: Packed,
     /// Whether it has a fragment, or may have a large item. Its sender then measures the link by the answer.
     pub is_timed: bool,
+    /// The sections that were not taken yet. They come before the items.
+    pub sections: VecDeque<Section>,
     layout: Layout,
     raw: Vec<u8>,
 }
@@ -246,6 +310,16 @@ impl Batch {
     /// Returns the items that were not [read](Self::read) yet, in order. An error ends the iteration.
     pub fn items(&self) -> Items<'_> {
         self.layout.items(&self.raw)
+    }
+
+    /// Removes sections until they have `items` items, or none is left.
+    pub(super) fn take_sections(&mut self, mut items: usize) -> Vec<Section> {
+        let next = || {
+            let section = self.sections.pop_front_if(|_| items > 0)?;
+            items = items.saturating_sub(section.summary().count);
+            Some(section)
+        };
+        std::iter::from_fn(next).collect()
     }
 
     /// Passes the next items to `read`. Those that it leaves remain in the batch.
@@ -269,42 +343,36 @@ impl Unpacker {
     /// [`Malformed`]; no more than `raw_bytes_max` was allocated.
     pub fn unpack(&mut self, payload: &[u8], raw_bytes_max: usize) -> Result<Batch, Malformed> {
         let wire: Wire<'_> = read_payload("batch", payload)?;
-        let Wire(version, origin, epoch, sequence, round, count, first, last, codec, raw_bytes, hash, sent, row, ..) =
-            wire;
-        let (raw_bytes, body, fragment) = (raw_bytes as usize, wire.13, wire.14);
-        if !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(&version) {
+        let Wire { version, epoch, sequence, round, .. } = wire;
+        let summary = Summary::of_wire(wire.count, [wire.first, wire.last], wire.raw_bytes, wire.hash);
+        let (Summary { count, raw_bytes, .. }, fragment) = (summary, wire.fragment.unwrap_or_default());
+        let least = if wire.sections.is_empty() { PROTOCOL_VERSION_MIN } else { SECTIONS_SINCE };
+        if !(least..=PROTOCOL_VERSION).contains(&version) {
             return Err(Malformed::Payload("batch", format!("version {version}")));
         }
         if mem::replace(&mut self.round, round) != round {
             self.fragments = Vec::new();
         }
-        let raw = self.expand(codec, body, raw_bytes, raw_bytes_max)?;
+        let raw = self.expand(wire.codec, wire.body, raw_bytes, raw_bytes_max)?;
         if self.fragments.len() + fragment.len() > raw_bytes_max {
             return Err(Malformed::RawLength(self.fragments.len() + fragment.len()));
         }
         self.fragments.extend_from_slice(fragment);
-        if xxh3_64(&raw) != hash {
-            return Err(Malformed::Checksum);
-        }
-        let range = TimeRange { first: Time::from_ntp64(first), last: Time::from_ntp64(last) };
-        let layout = Layout::of(&raw, count as usize)?;
-        if layout.range() != range {
-            return Err(BodyError::Range.into());
-        }
-        let sent = Time::from_ntp64(sent);
+        let layout = summary.check(&raw)?;
+        let sections = Section::all_of_wire(&wire.sections, raw_bytes_max - raw_bytes)?;
         let envelope = Envelope {
             version,
-            origin: read_origin(origin)?,
+            origin: read_origin(wire.origin)?,
             epoch,
             sequence,
             round,
-            sent,
-            range,
-            seen: SeenRow::from_wire(row)?,
+            sent: Time::from_ntp64(wire.sent),
+            range: sections.iter().fold(summary.range, |range, section| range.with(section.summary().range)),
+            seen: SeenRow::from_wire(wire.seen)?,
         };
-        let packed = Packed { count: count as usize, raw_bytes, wire_bytes: payload.len() + FRAME_HEAD_BYTES };
+        let packed = Packed { count, raw_bytes, wire_bytes: payload.len() + FRAME_HEAD_BYTES }.with(&sections);
         let is_timed = !fragment.is_empty() || raw_bytes >= LARGE_ITEM_BYTES;
-        Ok(Batch { envelope, packed, is_timed, layout, raw })
+        Ok(Batch { envelope, packed, is_timed, sections: sections.into(), layout, raw })
     }
 
     /// Restores a body that claims to have `raw_bytes`.

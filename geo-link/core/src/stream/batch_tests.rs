@@ -250,7 +250,24 @@ proptest! {
 fn lie(codec: u8, raw_bytes: u32, hash: u64, count: u32, body: &[u8]) -> Vec<u8> {
     let row = crate::stream::row::Row::default();
     let (first, last) = (u64::MAX, 0);
-    let wire = Wire(PROTOCOL_VERSION, 1 << 10, 1, 1, 1, count, first, last, codec, raw_bytes, hash, 0, row, body, &[]);
+    let wire = Wire {
+        version: PROTOCOL_VERSION,
+        origin: 1 << 10,
+        epoch: 1,
+        sequence: 1,
+        round: 1,
+        count,
+        first,
+        last,
+        codec,
+        raw_bytes,
+        hash,
+        sent: 0,
+        seen: row,
+        body,
+        fragment: None,
+        sections: Vec::new(),
+    };
     let mut payload = Vec::new();
     put_payload(&mut payload, &wire);
     payload

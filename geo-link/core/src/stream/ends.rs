@@ -14,9 +14,9 @@ use node_protocol::slot::Slot;
 use node_store::{Feed, FeedItem, HeapFull, Store};
 
 use crate::{
-    limits::{FRAMES_PER_TURN, GREETING_BYTES_MAX, ITEMS_PER_TURN, MARK_RECHECK},
+    limits::{FRAMES_PER_TURN, GREETING_BYTES_MAX, ITEMS_PER_TURN, MARK_RECHECK, SECTION_ITEMS_PER_TURN},
     stream::{
-        Applied, Batch, BodyError, Inbox, Items, Malformed, Packed, Receiver, ReceiverEvent, Refusal, Sender,
+        Applied, Batch, BodyError, Inbox, Items, Malformed, Packed, Receiver, ReceiverEvent, Refusal, Section, Sender,
         SenderEvent, Want,
     },
 };
@@ -230,6 +230,19 @@ pub trait Sink {
         now: Now,
     ) -> Result<(), StreamEnd>;
 
+    /// Returns how many threads apply sections.
+    fn threads(&self) -> usize {
+        1
+    }
+
+    /// Applies sections of a batch, in any order.
+    ///
+    /// # Errors
+    /// As for [`apply`](Self::apply).
+    fn apply_sections(&mut self, sections: &[Section], receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
+        sections.iter().try_for_each(|section| self.apply(section.open()?.items(), receiver, now))
+    }
+
     /// Notes that all items of a batch were applied.
     fn applied(&mut self, applied: Applied);
 
@@ -355,6 +368,15 @@ impl ReceivingEnd {
     /// Applies as many items of the batch as fit into a turn.
     fn apply(&mut self, sink: &mut impl Sink, now: Now) -> Result<Next, StreamEnd> {
         let Some(mut batch) = self.batch.take() else { return Ok(Next::Step) };
+        if !batch.sections.is_empty() {
+            sink.apply_sections(
+                &batch.take_sections(sink.threads() * SECTION_ITEMS_PER_TURN),
+                &mut self.receiver,
+                now,
+            )?;
+            self.batch = Some(batch);
+            return Ok(Next::Yield);
+        }
         let room = ITEMS_PER_TURN - self.items;
         let taken = batch.read(|items| {
             let before = items.left();

@@ -26,6 +26,10 @@ impl Pace {
         }
     }
 
+    pub(crate) const fn is_limited(&self) -> bool {
+        self.bytes_per_second.is_some()
+    }
+
     /// Returns the size of a batch; `whole` is the size without a limit.
     pub(crate) fn batch_bytes(&self, whole: usize) -> usize {
         let Some(rate) = self.bytes_per_second else { return whole };

@@ -30,8 +30,7 @@ use std::{
 };
 
 use clock::{Now, Origin, RegionId, Time, too_far_ahead};
-use node_protocol::slot::Slot;
-use node_store::{FeedItem, Fill, Piece, Record, Seen};
+use node_store::{FeedItem, Fill, Seen};
 
 use crate::{
     limits::{
@@ -40,7 +39,9 @@ use crate::{
     },
     stream::{
         Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
-        Unpacker, Want, Welcome, put_bye,
+        Unpacker, Want, Welcome,
+        ages::Ages,
+        put_bye,
         row::{SeenRow, reads_base},
         silence::Silence,
     },
@@ -158,11 +159,8 @@ pub struct Receiver {
     /// The numbers of the last batch received and the last batch applied.
     sequence: u64,
     applied: u64,
-    /// Slots that are being scanned.
-    scanning: BTreeSet<Slot>,
-    /// The time of the oldest tail record in the batch that is being applied.
-    oldest: Option<Time>,
-    /// The last watermark of the sender's own origin in it.
+    pub(super) ages: Ages,
+    /// The last watermark of the sender's own origin in the batch that is being applied.
     vouched: Option<Time>,
     has_watermark: bool,
     /// The batch before it had one.
@@ -230,8 +228,7 @@ impl Receiver {
             hold: None,
             sequence: 0,
             applied: 0,
-            scanning: BTreeSet::new(),
-            oldest: None,
+            ages: Ages::default(),
             vouched: None,
             has_watermark: false,
             had_watermark: false,
@@ -326,7 +323,7 @@ impl Receiver {
     /// handed out any more.
     pub fn welcome(&mut self, now: Now, want: Want) {
         self.round += 1;
-        self.scanning.clear();
+        self.ages.forget_scans();
         self.caught_up = None;
         if let Some(batch) = self.pending.take() {
             self.acknowledge(batch.envelope.sequence);
@@ -410,46 +407,37 @@ impl Receiver {
     /// [`Malformed::Authority`] if the item makes a statement about another region's writes that only that region can
     /// make. The caller must close the connection.
     pub fn check(&mut self, item: &FeedItem<'_>) -> Result<(), Malformed> {
-        let Some(speaker) = self.hello.as_ref().map(|hello| hello.origin) else { return Ok(()) };
-        let is_trusted = self.options.authority == Authority::Everything;
-        let is_checked = self.options.authority == Authority::Checked;
-        match item {
-            FeedItem::Record { slot, record: Record { stamp, .. } }
-            | FeedItem::Piece { slot, piece: Piece { stamp, .. } } => {
-                if stamp.origin == speaker && !self.scanning.contains(slot) {
-                    self.oldest = Some(self.oldest.map_or(stamp.time, |oldest| oldest.min(stamp.time)));
-                }
-            }
-            // Parts do not count for the delay: they are small, and the records that they belong to may be old.
-            FeedItem::Part { .. } => {}
-            FeedItem::Fill { fill: Fill { stamp, .. }, .. } | FeedItem::Bid { stamp, .. }
-                if !is_trusted && stamp.origin.region() != speaker.region() =>
-            {
-                return Err(Malformed::Authority(stamp.origin));
-            }
-            FeedItem::Fill { .. }
-            | FeedItem::Bid { .. }
-            | FeedItem::Lack { .. }
-            | FeedItem::Prefixes { .. }
-            | FeedItem::Owed { .. } => {}
-            FeedItem::SlotBegin { slot, .. } => drop(self.scanning.insert(*slot)),
-            FeedItem::SlotEnd { slot, .. } => drop(self.scanning.remove(slot)),
-            FeedItem::Speaks { origin, .. } | FeedItem::Watermark { origin, .. }
-                if !is_trusted && !is_checked && *origin != speaker && !self.was_deaf.contains(&origin.region()) =>
-            {
-                return Err(Malformed::Authority(*origin));
-            }
-            FeedItem::Watermark { origin, time } => {
-                self.has_watermark = true;
-                self.vouched = (*origin == speaker).then_some(*time).or(self.vouched);
-            }
-            FeedItem::Flush { .. }
-            | FeedItem::SlotSeen { .. }
-            | FeedItem::SlotForgotten { .. }
-            | FeedItem::SlotTraces { .. }
-            | FeedItem::Speaks { .. } => {}
+        let Some(speaker) = self.speaker() else { return Ok(()) };
+        self.check_authority(item, speaker)?;
+        self.ages.note(item, speaker);
+        if let FeedItem::Watermark { origin, time } = item {
+            self.has_watermark = true;
+            self.vouched = (*origin == speaker).then_some(*time).or(self.vouched);
         }
         Ok(())
+    }
+
+    /// Returns the origin of the sender, once it has greeted.
+    pub(super) fn speaker(&self) -> Option<Origin> {
+        self.hello.as_ref().map(|hello| hello.origin)
+    }
+
+    #[inline]
+    pub(super) fn check_authority(&self, item: &FeedItem<'_>, speaker: Origin) -> Result<(), Malformed> {
+        let authority = self.options.authority;
+        match item {
+            FeedItem::Fill { fill: Fill { stamp, .. }, .. } | FeedItem::Bid { stamp, .. }
+                if authority != Authority::Everything && stamp.origin.region() != speaker.region() =>
+            {
+                Err(Malformed::Authority(stamp.origin))
+            }
+            FeedItem::Speaks { origin, .. } | FeedItem::Watermark { origin, .. }
+                if authority == Authority::Own && *origin != speaker && !self.was_deaf.contains(&origin.region()) =>
+            {
+                Err(Malformed::Authority(*origin))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Notes that all items of the batch were applied.
@@ -474,7 +462,7 @@ impl Receiver {
         let applied = Applied {
             raw_bytes: batch.packed.raw_bytes,
             wire_bytes: batch.packed.wire_bytes,
-            delay: self.oldest.take().map(|oldest| now.wall.since(oldest)),
+            delay: self.ages.take_oldest().map(|oldest| now.wall.since(oldest)),
             has_watermark: std::mem::take(&mut self.has_watermark),
             vouched: self.vouched.take().map(|until| Vouched { until, sent: batch.envelope.sent }),
         };

@@ -39,6 +39,8 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
     time::Duration,
 };
 
@@ -47,21 +49,23 @@ use node_store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        APPLIED_BYTES_PER_SECOND_MIN, BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE, FRAME_BYTES_MAX,
-        FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, KEEPALIVE, MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, TRACES_SINCE,
-        WAITING_SHARE,
+        APPLIED_BYTES_PER_SECOND_MIN, BATCH_STRETCH_MAX, BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE,
+        FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, KEEPALIVE, MESSAGES_SINCE, ORPHANS_INTERVAL,
+        PARTS_SINCE, SECTIONS_SINCE, TRACES_SINCE, WAITING_SHARE,
     },
     stream::{
-        Ack, Audit, BodyWriter, Echo, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel,
-        Refusal, SenderOptions, StreamEnd, TimeRange, Want, Welcome,
+        Ack, Audit, BodyWriter, Echo, Envelope, Extras, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer,
+        Parcel, Refusal, Section, SenderOptions, StreamEnd, TimeRange, Want, Welcome,
         allowance::Flight,
+        filling::{Filled, Filling},
         frame::put_ask,
-        overtaking::{Body, Overtaking, payload_bytes},
+        overtaking::{Body, Overtaking},
         pace::Pace,
         put_bye,
         row::{SeenRow, reads_base},
         schedule::Schedule,
         silence::Silence,
+        surge::Surge,
     },
 };
 
@@ -138,6 +142,11 @@ pub struct Sender {
     deaf: BTreeSet<RegionId>,
     peer_frame_bytes_max: usize,
     body: BodyWriter,
+    /// The sections that come before it, in the order of their slots.
+    sections: Vec<Section>,
+    /// Takes the sections of the poll that is under way, if it may have any.
+    filling: Option<Arc<Filling>>,
+    surge: Surge,
     packer: Packer,
     /// The pushed items form a complete batch.
     is_sealed: bool,
@@ -211,6 +220,9 @@ impl Sender {
             deaf: BTreeSet::new(),
             peer_frame_bytes_max: FRAME_BYTES_MAX,
             body: BodyWriter::new(),
+            sections: Vec::new(),
+            filling: None,
+            surge: Surge::default(),
             is_sealed: false,
             is_long: false,
             sequence: 0,
@@ -277,6 +289,11 @@ impl Sender {
     /// Returns the number of the last batch that was sent or is ready to be sent.
     pub const fn latest(&self) -> u64 {
         self.sequence + self.is_sealed as u64
+    }
+
+    /// Returns the number of the batch that will complete what has been pushed.
+    pub(crate) fn completing(&self) -> u64 {
+        self.latest() + 1 + if self.exceeds_frame() { self.sections.len() as u64 } else { 0 }
     }
 
     /// Returns how many bytes are in flight.
@@ -367,7 +384,7 @@ impl Sender {
     /// Asks the peer for another welcome, unless that was asked already. Used when the data held here has changed, and
     /// with it what the peer wants.
     pub fn ask(&mut self) {
-        if self.phase == Phase::Streaming && !std::mem::replace(&mut self.has_asked, true) {
+        if self.phase == Phase::Streaming && !mem::replace(&mut self.has_asked, true) {
             put_ask(&mut self.greetings);
         }
     }
@@ -428,8 +445,8 @@ impl Sender {
     /// Adds an item to the batch. Returns how many bytes it takes.
     pub fn push(&mut self, item: &FeedItem<'_>) -> usize {
         // Records of other origins arrive in batches, on this thread. Waiting for them costs no wake-up.
-        self.records += usize::from(item.stamp().is_some_and(|stamp| stamp.origin == self.options.origin));
-        self.is_long |= self.options.large_item_bytes.is_some_and(|large| payload_bytes(item) >= large);
+        self.records += usize::from(self.options.is_own(item));
+        self.is_long |= self.options.is_large(item);
         if matches!(item, FeedItem::Watermark { .. }) {
             self.first_watermark.get_or_insert(u64::MAX);
         }
@@ -442,20 +459,39 @@ impl Sender {
         self.body.push(item)
     }
 
-    /// Prepares the feed for a turn: sets which items the peer understands and, at intervals, lets the feed search for
-    /// records of origins that no longer speak.
+    /// Adds a section of another stream to the batch. It has later slots than the sections before it.
+    pub(crate) fn push_section(&mut self, section: Section) {
+        self.sections.push(section);
+    }
+
+    /// Prepares the feed for a turn: sets which items the peer understands, and whether several threads fill the batch.
+    /// At intervals it lets the feed search for records of origins that no longer speak.
     pub fn prepare(&mut self, feed: &mut Feed, store: &Store, now: Now) {
-        self.schedule.stretch(store.settings().batch_stretch());
         feed.set_vocabulary(match self.version {
             ..PARTS_SINCE => Vocabulary::Records,
             PARTS_SINCE..DATABASES_SINCE => Vocabulary::Parts,
             DATABASES_SINCE..TRACES_SINCE => Vocabulary::Collections,
             TRACES_SINCE.. => Vocabulary::All,
         });
+        let has_crew = store.crew().is_some() && self.version >= SECTIONS_SINCE && !self.pace.is_limited();
+        let is_surging = has_crew && self.surge.is_on(now.monotonic);
+        self.schedule.stretch(if is_surging { BATCH_STRETCH_MAX } else { store.settings().batch_stretch() });
+        if has_crew {
+            let is_due = self.is_behind(feed, store, now) && self.body.is_empty() && self.overtaking.is_empty();
+            self.filling = is_due.then(|| Arc::new(Filling::new(self.options.clone())));
+            feed.set_sections(self.filling.clone().map(|filling| filling as _));
+        }
         if now.monotonic >= self.orphans_queued + ORPHANS_INTERVAL {
             self.orphans_queued = now.monotonic;
             feed.queue_orphans(store);
         }
+    }
+
+    /// Returns whether a quick stream has enough to send for sections.
+    fn is_behind(&mut self, feed: &Feed, store: &Store, now: Now) -> bool {
+        let (position, least) = (feed.position(), self.options.sections_from);
+        let is_quick = self.surge.is_quick(position, now.monotonic);
+        least == 0 || is_quick && (store.appended().saturating_sub(position) >= least || feed.slots_waiting() > 0)
     }
 
     /// Notes that the feed has found the store changed, even if the change is nothing for the peer.
@@ -465,13 +501,44 @@ impl Sender {
 
     /// Notes the result of polling the feed. The pushed items, if any, become a batch.
     pub fn fed(&mut self, now: Now, polled: Polled) {
+        self.take_sections();
+        let count = self.body.count() + self.sections.iter().map(|section| section.summary().count).sum::<usize>();
+        self.surge.note_polled(now.monotonic, count, [self.pushed_bytes(), self.options.batch_bytes]);
         self.is_sealed = match polled {
             Polled::Drained => true,
             // The feed may have searched through much data without finding an item yet. The peer has to hear of that.
-            Polled::More => !self.body.is_empty() || now.monotonic >= self.pace.sent().max(self.at) + KEEPALIVE,
+            Polled::More => self.has_items() || now.monotonic >= self.pace.sent().max(self.at) + KEEPALIVE,
             Polled::Idle => false,
         };
-        self.schedule.note_polled(now, polled, std::mem::take(&mut self.records));
+        self.schedule.note_polled(now, polled, mem::take(&mut self.records));
+    }
+
+    /// Adds the sections that the last poll has filled to the batch, except for what has to wait with a large item.
+    fn take_sections(&mut self) {
+        for (filled, records) in self.filling.take().iter().flat_map(|filling| filling.take()) {
+            self.records += records;
+            match filled {
+                Filled::Short(section) => self.sections.push(section),
+                Filled::Long(slots, mut body) => {
+                    self.overtaking.divide(&mut body, &mut None);
+                    self.sections.extend(Section::of(slots, &mut body));
+                }
+            }
+        }
+    }
+
+    fn has_items(&self) -> bool {
+        !self.body.is_empty() || !self.sections.is_empty()
+    }
+
+    /// Returns the size of the body and the sections, before compression.
+    fn pushed_bytes(&self) -> usize {
+        self.body.bytes() + self.sections.iter().map(|section| section.summary().raw_bytes).sum::<usize>()
+    }
+
+    /// Returns whether the peer would not accept those in one frame.
+    fn exceeds_frame(&self) -> bool {
+        self.pushed_bytes() + FRAME_OVERHEAD_MAX / 2 > self.peer_frame_bytes_max
     }
 
     /// Limits the protocol version for the next connection alone, because the peer is known to read no later one.
@@ -508,7 +575,7 @@ impl Sender {
         }
         self.forget_connection();
         self.events.clear();
-        if std::mem::take(&mut self.has_fallen_back) {
+        if mem::take(&mut self.has_fallen_back) {
             return self.enter(Phase::Down, now.monotonic);
         }
         self.version = *self.options.versions.end();
@@ -624,13 +691,17 @@ impl Sender {
     /// conflated, items that were taken out cannot.
     pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) -> Option<Packed> {
         out.append(&mut self.greetings);
-        let is_sealed = std::mem::take(&mut self.is_sealed) && self.is_up();
-        let size = self.body.bytes() + FRAME_OVERHEAD_MAX / 2;
+        let is_sealed = mem::take(&mut self.is_sealed) && self.is_up();
+        let sections = self.sections.iter().map(|section| section.summary().raw_bytes);
+        let size = sections.fold(self.body.bytes(), usize::max) + FRAME_OVERHEAD_MAX / 2;
         if is_sealed && size > self.peer_frame_bytes_max {
             // Its messages would arrive without the writes before them.
             self.unconfirmed.extend(self.parcel.take().map(|parcel| (u64::MAX, parcel.count())));
             self.end(StreamEnd::TooLarge(size));
             return None;
+        }
+        if is_sealed && self.exceeds_frame() {
+            self.pack_sections_apart(now, out);
         }
         let packed = if is_sealed && self.divide() {
             Some(self.pack(now, out))
@@ -659,7 +730,7 @@ impl Sender {
         }
         self.overtaking.divide(&mut self.body, &mut self.row);
         self.is_long = false;
-        !self.body.is_empty()
+        self.has_items()
     }
 
     fn put_parcel(&mut self, now: Now, out: &mut Vec<u8>) {
@@ -680,10 +751,23 @@ impl Sender {
     fn pack(&mut self, now: Now, out: &mut Vec<u8>) -> Packed {
         let row = self.row.take_if(|_| self.overtaking.is_empty());
         let (envelope, most) = (self.next_envelope(now, row), self.pace.batch_bytes(self.options.batch_bytes));
-        let fragment = self.overtaking.take_fragment(most);
-        let packed = self.packer.pack_with(&envelope, &mut self.body, fragment, out);
-        let long_bytes = if std::mem::take(&mut self.is_long) { packed.wire_bytes } else { fragment.len() };
+        let (fragment, sections) = (self.overtaking.take_fragment(most), &mem::take(&mut self.sections));
+        let packed = self.packer.pack_with(&envelope, &mut self.body, Extras { fragment, sections }, out);
+        let long_bytes = if mem::take(&mut self.is_long) { packed.wire_bytes } else { fragment.len() };
         self.note_sent(now, packed, long_bytes)
+    }
+
+    /// Appends each section to `out` as a batch of its own. Several threads may each have taken a very large value.
+    #[cold]
+    fn pack_sections_apart(&mut self, now: Now, out: &mut Vec<u8>) {
+        // These belong to the batch with the watermark.
+        let kept = (self.vouched_at.take(), self.first_watermark.take());
+        for sections in mem::take(&mut self.sections).chunks(1) {
+            let (envelope, extras) = (self.next_envelope(now, None), Extras { fragment: &[], sections });
+            let packed = self.packer.pack_with(&envelope, &mut BodyWriter::new(), extras, out);
+            self.note_sent(now, packed, 0);
+        }
+        (self.vouched_at, self.first_watermark) = kept;
     }
 
     /// Appends the body that has waited longest to `out`, as the next batch.
@@ -824,7 +908,8 @@ impl Sender {
     }
 
     fn drop_items(&mut self) {
-        (self.body, self.vouched_at) = (BodyWriter::new(), None);
+        (self.body, self.sections, self.vouched_at) = (BodyWriter::new(), Vec::new(), None);
+        self.surge = Surge::default();
         (self.is_sealed, self.is_long, self.first_watermark) = (false, false, None);
         self.overtaking.clear();
     }

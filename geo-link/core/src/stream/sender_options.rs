@@ -3,9 +3,12 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use clock::{Origin, Time};
-use node_store::Claim;
+use node_store::{Claim, FeedItem};
 
-use crate::limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use crate::{
+    limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, SECTIONS_ITEMS_MIN},
+    stream::overtaking::payload_bytes,
+};
 
 /// How a link sends.
 #[derive(Clone, Debug)]
@@ -45,6 +48,9 @@ pub struct SenderOptions {
     pub compresses: bool,
     /// The size of a value from which records of other slots overtake it, in bytes. `None` keeps the order of the feed.
     pub large_item_bytes: Option<usize>,
+    /// The number of unread items from which several threads fill a batch of a quick stream. With zero, they fill every
+    /// batch of any stream.
+    pub sections_from: u64,
 }
 
 impl SenderOptions {
@@ -68,6 +74,17 @@ impl SenderOptions {
             versions: PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION,
             compresses: true,
             large_item_bytes: None,
+            sections_from: SECTIONS_ITEMS_MIN,
         }
+    }
+
+    /// Returns whether an item is a record that the sender has stamped.
+    pub(super) fn is_own(&self, item: &FeedItem<'_>) -> bool {
+        item.stamp().is_some_and(|stamp| stamp.origin == self.origin)
+    }
+
+    /// Returns whether other records may overtake an item.
+    pub(super) fn is_large(&self, item: &FeedItem<'_>) -> bool {
+        self.large_item_bytes.is_some_and(|large| payload_bytes(item) >= large)
     }
 }

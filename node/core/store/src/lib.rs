@@ -21,6 +21,7 @@
 //! limits      every limit, and what happens when it is reached
 //! atomics     the atomics of hand-written concurrent code
 //! cpu         prefetching and comparing, with the instructions of the processor
+//! crew        the threads that a shell lends
 //! prefix_map  which of several prefixes a key begins with
 //! turns       which workers may still write by a former routing
 //! records     what is stored and sent, and which of two versions wins
@@ -52,6 +53,7 @@ mod atomics;
 mod collection;
 mod compare;
 mod cpu;
+mod crew;
 mod events;
 mod eviction;
 mod expiry;
@@ -80,10 +82,11 @@ mod waiters;
 pub use self::{
     collection::{Edit, Name, Pair, Patch, Piece, Push, Shape, TRIM, TRIMMABLE, View, hash_of, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
+    crew::Crew,
     events::{Class, Classes, Event, Events, UnknownClass},
     eviction::{Access, Eviction, PastUse},
     feed::{
-        Feed, FeedItem, OwnedItem, Polled, Scope, Vocabulary,
+        Emit, Feed, FeedItem, OwnedItem, Polled, Scope, SectionWriter, Vocabulary,
         asker::Asker,
         changes::Changes,
         intake::{Intake, OutcomeCounts},

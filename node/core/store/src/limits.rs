@@ -97,6 +97,10 @@ pub const LACK_VISITS_PER_POLL: usize = 4 * 1_024;
 /// three.
 pub const FEED_LOOKS_PER_POLL: usize = 32 * 1_024;
 
+/// How many usual batches each thread fills in a poll with sections. Waking the threads then costs under 1 %. Policy: at
+/// twice as much, the remaining stripes wait for the next poll.
+pub const SECTION_BATCHES_PER_THREAD: usize = 2;
+
 /// How long a link may have something left to send and no new watermark. It then makes one for what it has sent so far.
 pub const ROUNDS_EVERY: Duration = Duration::from_millis(500);
 

@@ -40,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Addresses, Node,
+    crew::Pool,
     doors::{self, Doors},
     spawn, watch_links,
 };
@@ -324,6 +325,9 @@ fn build_store(
         hash_seed: rand::random(),
     });
     store.note_removed(regions.changes().removed());
+    if let Some(pool) = Pool::of(config.node.worker_count().min(store.stripes())) {
+        store.set_crew(pool);
+    }
     if !config.cluster.listen.is_on() && !config.gateway.listen.is_on() {
         store.shorten_log(memory::LOG_RECORDS_MIN as usize);
     }

@@ -21,6 +21,7 @@
 //! opens one then, because a restart would empty the only copy of its data.
 
 mod assembly;
+mod crew;
 mod doors;
 
 use std::{

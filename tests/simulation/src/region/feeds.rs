@@ -2,7 +2,7 @@
 //!
 //! A connection delivers its messages in order, or ends. A source without a reply for [`SILENCE`] dials again.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use clock::{Origin, Time};
 use node_cluster::{
@@ -10,10 +10,14 @@ use node_cluster::{
     feeds::{Change, Inflow, Need, Outflow, Target},
 };
 use node_protocol::slot::{SlotRange, SlotSet};
-use node_store::{Changes, Feed, FeedItem, Seen, SeenTable};
+use node_store::{Changes, Feed, FeedItem, Intake, Seen, SeenTable};
 use rand::RngExt;
 
-use super::{Process, Region, What, raft::ProcessId};
+use super::{
+    Process, Region, What,
+    raft::ProcessId,
+    sections::{Section, Sections},
+};
 use crate::{Broken, parcel::Parcel};
 
 /// How long a connection may be without a reply before it counts as lost.
@@ -50,7 +54,7 @@ pub(crate) enum Frame {
     /// To the source: the sink does not expect this feed.
     Refused,
     /// To the sink: a batch of records.
-    Batch { parcels: Vec<Parcel>, saw: Seen, settled: Option<Settled> },
+    Batch { sections: Vec<Section>, parcels: Vec<Parcel>, saw: Seen, settled: Option<Settled> },
     /// To the source: the sink has applied a batch.
     Applied(Option<Settled>),
 }
@@ -186,8 +190,11 @@ impl Region {
             }
             let emit = |item: &FeedItem<'_>| parcels.push_mut(Parcel::of(item)).bytes();
             let is_between = self.make.is_busy && self.random.random_ratio(1, 2);
+            let writer = (self.make.has_sections && self.random.random_ratio(1, 2)).then(Arc::<Sections>::default);
+            feed.set_sections(writer.clone().map(|writer| writer as _));
             let (_, settled) = source.outflow.fill(feed, store, clock.at(self.now), room, is_between, emit);
-            Frame::Batch { parcels, saw: source.outflow.report(store), settled }
+            let sections = writer.map_or_else(Vec::new, |writer| writer.take());
+            Frame::Batch { sections, parcels, saw: source.outflow.report(store), settled }
         });
         self.send_and_pump(index, target, connection, frame);
     }
@@ -211,7 +218,9 @@ impl Region {
                     source.heard = self.now.saturating_sub(SILENCE);
                 }
             }
-            Frame::Batch { parcels, saw, settled } => self.apply(pid, connection, &parcels, &saw, settled),
+            Frame::Batch { sections, parcels, saw, settled } => {
+                self.apply(pid, connection, (&sections, &parcels), &saw, settled)
+            }
             Frame::Applied(settled) => self.applied(index, connection, settled),
         }
     }
@@ -279,7 +288,14 @@ impl Region {
         source.feed = Some(source.outflow.begin_feed(&process.store, consumer, (whole, seen), host!(process)));
     }
 
-    fn apply(&mut self, pid: ProcessId, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {
+    fn apply(
+        &mut self,
+        pid: ProcessId,
+        connection: u64,
+        (sections, parcels): (&[Section], &[Parcel]),
+        saw: &Seen,
+        settled: Option<Settled>,
+    ) {
         let process = &mut self.processes[pid.0];
         let now = process.clock.at(self.now);
         let Some(Sink { from, mut inflow }) = process.sinks.remove(&connection) else { return };
@@ -292,16 +308,28 @@ impl Region {
             Purpose::Move(_) => self.broken == Some(Broken::MoveLosesRecords),
             _ => false,
         };
-        let mut changes = Changes::default();
-        let mut take = |change: &[FeedItem<'_>]| {
-            inflow.intake.take_change(&process.store, change, saw, now).map(|()| process.view_after(change, now))
-        };
-        for parcel in parcels {
-            if !(loses && matches!(parcel.item(), FeedItem::Record { .. }) && self.random.random_ratio(1, 10)) {
-                changes.add(&process.store, parcel.item(), &mut take).expect("the heap has room");
+        let mut take_all = |intake: &mut Intake, parcels: &[Parcel]| {
+            let mut changes = Changes::default();
+            let mut take = |change: &[FeedItem<'_>]| {
+                intake.take_change(&process.store, change, saw, now).map(|()| process.view_after(change, now))
+            };
+            for parcel in parcels {
+                if !(loses && matches!(parcel.item(), FeedItem::Record { .. }) && self.random.random_ratio(1, 10)) {
+                    changes.add(&process.store, parcel.item(), &mut take).expect("the heap has room");
+                }
             }
+            changes.end(&process.store, take).expect("the heap has room");
+        };
+        if inflow.intake.is_divisible() {
+            let parts: Vec<_> = sections.iter().map(|(slots, _)| inflow.intake.split_off(slots)).collect();
+            for (mut part, (_, parcels)) in parts.into_iter().zip(sections) {
+                take_all(&mut part, parcels);
+                inflow.intake.join(part);
+            }
+        } else {
+            sections.iter().for_each(|(_, parcels)| take_all(&mut inflow.intake, parcels));
         }
-        changes.end(&process.store, take).expect("the heap has room");
+        take_all(&mut inflow.intake, parcels);
         inflow.intake.end_batch(&process.store, now).expect("the heap has room");
         if parcels.iter().any(|parcel| matches!(parcel.item(), FeedItem::Watermark { .. })) {
             inflow.handle_watermark(&process.store, host!(process));

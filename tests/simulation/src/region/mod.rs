@@ -38,6 +38,7 @@ mod process;
 mod raft;
 mod reasons;
 mod register;
+mod sections;
 mod sequencer;
 mod single;
 mod snapshots;
@@ -119,6 +120,8 @@ pub(crate) struct Make {
     pub(crate) pace: u64,
     /// Whether half of the batches to replicas repeat the last watermark.
     pub(crate) is_busy: bool,
+    /// Whether stores have a crew, and half of the batches to replicas have sections.
+    pub(crate) has_sections: bool,
 }
 
 /// A simulated region.
@@ -241,6 +244,7 @@ impl Region {
         let (shards, replicas) = sizes[random.random_range(0..sizes.len())];
         let make = Make {
             is_busy: false,
+            has_sections: false,
             id: RegionId::MIN,
             peers: Vec::new(),
             shards,

@@ -355,6 +355,9 @@ fn store(make: &Make) -> Store {
         hash_seed: HASH_SEED,
     });
     store.settings().succession.set_max_drift(DRIFT_MAX);
+    if make.has_sections {
+        store.set_crew(super::sections::InTurn);
+    }
     make.broken.and_then(Broken::in_store).into_iter().for_each(|rule| store.settings().sabotage(rule));
     if let Load::Mixed { journal, .. } = &make.load
         && make.broken != Some(Broken::IgnoresReach)

@@ -9,7 +9,7 @@ use geo_link_core::{
     link::{BranchId, Displaced, Incoming, LinkId},
     stream::{
         Applied, BodyError, Hello, Inbox, Malformed, Next, Receiver, ReceiverEvent, ReceiverOptions, ReceivingEnd,
-        Refusal, Sink, StreamEnd,
+        Refusal, Section, Sink, StreamEnd,
     },
 };
 use node_cluster::Run;
@@ -345,6 +345,25 @@ impl Sink for Owner<'_> {
             }
         }
         changes.end(store, |change| self.take(receiver, id, change, now))
+    }
+
+    fn apply_sections(&mut self, sections: &[Section], receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
+        let (store, receiving) = (&self.process.store, &mut *self.receiving);
+        if receiving.stream.owned_slots_changed(store) {
+            return Err(StreamEnd::Moved);
+        }
+        receiving.stream.take_sections(receiver, store, sections, now)?;
+        let Some(about) = receiving.stream.about() else { return Ok(()) };
+        for section in sections {
+            let section = section.open()?;
+            let is_taken = |item: &FeedItem<'_>| item.slot().is_none_or(|slot| about.contains(slot));
+            let items: Vec<_> = section.items().flatten().filter(is_taken).collect();
+            if let Some(heard) = &mut receiving.heard {
+                items.iter().for_each(|item| heard.note(item, receiver.sender_seen()));
+            }
+            self.process.view_after(&items, now);
+        }
+        Ok(())
     }
 
     fn applied(&mut self, applied: Applied) {

@@ -280,6 +280,7 @@ impl World {
         let single = if options.has_warm_restarts { Some(0) } else { single };
         let make = |random: &mut Pcg64Mcg, (place, id): (usize, &RegionId)| Make {
             is_busy: options.is_busy,
+            has_sections: options.has_sections,
             id: *id,
             peers: ids.iter().copied().filter(|other| other != id && Some(*other) != late).collect(),
             shards: match options.shape {

@@ -43,6 +43,8 @@ pub struct WorldOptions {
     pub has_overtaking: bool,
     /// Whether feeds to replicas save watermarks, as they do under load.
     pub is_busy: bool,
+    /// Whether feeds put their items into sections, as they do when one thread is not enough.
+    pub has_sections: bool,
     /// Whether the world has up to five regions, and always a shortage of memory: see `pressure`.
     pub is_pressed: bool,
     /// Whether the links of the first region use the previous version of the protocol.
@@ -72,7 +74,7 @@ type Kind = (&'static str, fn(u64) -> WorldOptions);
 
 impl WorldOptions {
     /// The kinds of worlds that sweeps run.
-    pub const KINDS: [Kind; 13] = [
+    pub const KINDS: [Kind; 14] = [
         ("calm", |seed| Self::new(seed, false)),
         ("stormy", |seed| Self::new(seed, true)),
         ("collections", Self::with_collections),
@@ -86,6 +88,7 @@ impl WorldOptions {
         ("overtaking", Self::with_overtaking),
         ("busy", Self::with_busy_feeds),
         ("pressed", Self::with_pressure),
+        ("sections", Self::with_sections),
     ];
 
     /// Returns the options of one of the [kinds](Self::KINDS). A suffix such as `-x4` sets the crowding.
@@ -113,6 +116,7 @@ impl WorldOptions {
             has_snapshots: false,
             has_overtaking: false,
             is_busy: false,
+            has_sections: false,
             is_pressed: false,
             has_older_peer: false,
             has_dying_region: false,
@@ -169,6 +173,21 @@ impl WorldOptions {
     /// As [`with_homes`](Self::with_homes), for a world with busy feeds to replicas.
     pub const fn with_busy_feeds(seed: u64) -> Self {
         Self { is_busy: true, ..Self::with_homes(seed) }
+    }
+
+    /// Returns the options of a world with sections. The seed decides of which other kind it is.
+    pub const fn with_sections(seed: u64) -> Self {
+        let other = match seed % 13 {
+            0..3 => Self::new(seed, true),
+            3..6 => Self::with_collections(seed),
+            6 => Self::with_streams(seed),
+            7 => Self::with_patterns(seed),
+            8 => Self::with_pressure(seed),
+            9 => Self::with_busy_feeds(seed),
+            10 => Self::with_snapshots(seed),
+            _ => Self::with_overtaking(seed),
+        };
+        Self { has_sections: true, ..other }
     }
 
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.

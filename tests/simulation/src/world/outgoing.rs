@@ -74,6 +74,8 @@ impl World {
             window_bytes: self.window_bytes(),
             batch_bytes: BATCH_BYTES,
             large_item_bytes: self.options.large_item_bytes(),
+            // Only stores with a crew use sections. In half of their worlds they always do.
+            sections_from: self.options.seed / 13 % 2,
             versions: self.versions(region, to),
             // Greater than the epoch of any earlier sender of this incarnation.
             epoch: now.wall.unix_ms(),

@@ -15,8 +15,8 @@ use super::Owner;
 use crate::{
     limits::{ARRIVING_INTERVAL, WATERMARKS_INTERVAL},
     stream::{
-        Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
-        SenderOptions, StreamEnd, Vouched, Want,
+        Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, Section, SeenRow, Sender,
+        SenderEvent, SenderOptions, StreamEnd, Vouched, Want,
     },
 };
 
@@ -213,6 +213,14 @@ impl Branch {
         }
     }
 
+    /// Forwards a section. The owner passes over the items of other slots.
+    pub(super) fn push_section(&mut self, section: &Section) {
+        if self.is_in {
+            self.sender.push_section(section.clone());
+            (self.has_items, self.is_urgent) = (true, true);
+        }
+    }
+
     /// Sets the slots that the next greeting claims for the stream's sender.
     pub(super) fn set_claim(&mut self, claim: Claim) {
         self.sender.set_claim(claim);
@@ -232,7 +240,7 @@ impl Branch {
             self.sender.set_row(row.clone());
         }
         if self.has_items {
-            self.parts.push_back((batch, self.sender.latest() + 1));
+            self.parts.push_back((batch, self.sender.completing()));
         }
         if is_timed && self.is_in && self.first_open().is_some() {
             self.sender.hurry(now);

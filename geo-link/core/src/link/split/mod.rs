@@ -22,6 +22,9 @@
 //!   parts of the batches before it. So messages do wait, for a bounded time, for an owner that is unavailable, that
 //!   wants nothing yet, or that does not own all the slots that this gateway's map gives it.
 //!
+//! A [section](crate::stream::Section) goes to the owners of its slots unopened. So the gateway's work for a very busy
+//! stream is little more than TLS.
+//!
 //! The sender may speak only for the region in its certificate. The owners check its statements about origins, since
 //! they hold this region's knowledge.
 //!

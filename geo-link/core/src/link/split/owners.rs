@@ -1,6 +1,6 @@
 //! The owners of this region's slots.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
@@ -35,6 +35,12 @@ impl Owners {
     /// Returns all owners, in the order of their indexes.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Owner> {
         self.owners.iter()
+    }
+
+    /// Returns the indexes of those that own any of these slots.
+    pub(super) fn indexes_in(&self, slots: &SlotRange) -> BTreeSet<usize> {
+        let runs = &self.runs[self.runs.partition_point(|(run, _)| run.last < slots.first)..];
+        runs.iter().take_while(|(run, _)| run.first <= slots.last).map(|(_, place)| *place).collect()
     }
 
     /// Returns the index of a slot's owner.

@@ -11,7 +11,7 @@ use super::{
     branch::{Branch, BranchEnd, BranchId},
 };
 use crate::{
-    limits::{FRAME_BYTES_MAX, OWNERS_PATIENCE, ROUND_INTERVAL},
+    limits::{FRAME_BYTES_MAX, OWNERS_PATIENCE, ROUND_INTERVAL, SECTION_OWNERS_MAX},
     link::LinkId,
     stream::{
         Applied, Batch, FrameKind, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal,
@@ -429,42 +429,15 @@ impl Split {
 
     /// Forwards to each owner its part of a batch.
     fn split(&mut self, now: Now, batch: Batch) -> Result<Applied, Malformed> {
-        for item in batch.items() {
-            let item = item?;
-            self.receiver.check(&item)?;
-            match &item {
-                FeedItem::Record { slot, .. }
-                | FeedItem::Part { slot, .. }
-                | FeedItem::Piece { slot, .. }
-                | FeedItem::Fill { slot, .. }
-                | FeedItem::Bid { slot, .. }
-                | FeedItem::SlotBegin { slot, .. }
-                | FeedItem::SlotSeen { slot, .. }
-                | FeedItem::SlotForgotten { slot, .. }
-                | FeedItem::SlotTraces { slot, .. }
-                | FeedItem::SlotEnd { slot, .. } => {
-                    if let Some(place) = self.arranged.index_of(*slot) {
-                        self.branches[place].push(&item);
-                    }
-                }
-                FeedItem::Flush { slots, flush } => {
-                    for branch in &mut self.branches {
-                        let theirs = branch.owner().slots.clone();
-                        for slots in theirs.ranges_in(slots) {
-                            branch.push(&FeedItem::Flush { slots, flush: *flush });
-                        }
-                    }
-                }
-                FeedItem::Owed { .. } | FeedItem::Lack { .. } => {}
-                FeedItem::Speaks { origin, epoch, slots } => {
-                    self.note_claim(*origin, Claim { epoch: *epoch, slots: slots.clone() });
-                    self.branches.iter_mut().for_each(|branch| branch.push(&item));
-                }
-                FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
-                    self.branches.iter_mut().for_each(|branch| branch.push(&item));
-                }
+        for section in &batch.sections {
+            let owners = self.arranged.indexes_in(section.slots());
+            if owners.len() <= SECTION_OWNERS_MAX {
+                owners.into_iter().for_each(|place| self.branches[place].push_section(section));
+            } else {
+                section.open()?.items().try_for_each(|item| self.forward(&item?))?;
             }
         }
+        batch.items().try_for_each(|item| self.forward(&item?))?;
         self.split = batch.envelope.sequence;
         let row = batch.envelope.seen.as_ref();
         self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row, batch.is_timed));
@@ -473,6 +446,44 @@ impl Split {
             self.branches.iter_mut().for_each(|branch| branch.note_vouched(vouched));
         }
         Ok(applied)
+    }
+
+    /// Forwards an item to the owners that it concerns.
+    fn forward(&mut self, item: &FeedItem<'_>) -> Result<(), Malformed> {
+        self.receiver.check(item)?;
+        match item {
+            FeedItem::Record { slot, .. }
+            | FeedItem::Part { slot, .. }
+            | FeedItem::Piece { slot, .. }
+            | FeedItem::Fill { slot, .. }
+            | FeedItem::Bid { slot, .. }
+            | FeedItem::SlotBegin { slot, .. }
+            | FeedItem::SlotSeen { slot, .. }
+            | FeedItem::SlotForgotten { slot, .. }
+            | FeedItem::SlotTraces { slot, .. }
+            | FeedItem::SlotEnd { slot, .. } => {
+                if let Some(place) = self.arranged.index_of(*slot) {
+                    self.branches[place].push(item);
+                }
+            }
+            FeedItem::Flush { slots, flush } => {
+                for branch in &mut self.branches {
+                    let theirs = branch.owner().slots.clone();
+                    for slots in theirs.ranges_in(slots) {
+                        branch.push(&FeedItem::Flush { slots, flush: *flush });
+                    }
+                }
+            }
+            FeedItem::Owed { .. } | FeedItem::Lack { .. } => {}
+            FeedItem::Speaks { origin, epoch, slots } => {
+                self.note_claim(*origin, Claim { epoch: *epoch, slots: slots.clone() });
+                self.branches.iter_mut().for_each(|branch| branch.push(item));
+            }
+            FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
+                self.branches.iter_mut().for_each(|branch| branch.push(item));
+            }
+        }
+        Ok(())
     }
 
     fn end(&mut self, branches: Vec<Branch>, now: Now) -> Vec<(BranchId, Vec<u8>)> {

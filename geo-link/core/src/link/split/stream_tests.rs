@@ -9,7 +9,10 @@ use node_store::{Claim, FeedItem, SeenTable};
 use super::{Owner, Owners, Split, SplitEvent, SplitOptions};
 use crate::{
     limits::{MESSAGE_WAIT_MAX, OWNERS_PATIENCE, PROTOCOL_VERSION, ROUND_INTERVAL},
-    stream::{Ack, BodyWriter, Envelope, FrameKind, Hello, Inbox, Message, Packer, Parcel, TimeRange, Want, Welcome},
+    stream::{
+        Ack, BodyWriter, Envelope, Extras, FrameKind, Hello, Inbox, Message, Packer, Parcel, Section, TimeRange,
+        Unpacker, Want, Welcome,
+    },
 };
 
 const START: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };
@@ -109,19 +112,14 @@ fn batch_with(split: &mut Split, sequence: u64, item: &FeedItem<'_>) {
     let (now, mut body) = (after(sequence), BodyWriter::new());
     body.push(item);
     body.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
-    let envelope = Envelope {
-        version: PROTOCOL_VERSION,
-        origin: origin(1),
-        epoch: 1,
-        sequence,
-        round: 1,
-        sent: now.wall,
-        range: TimeRange::EMPTY,
-        seen: None,
-    };
-    let (kind, payload) = &frames(|out| _ = Packer::new().pack(&envelope, &mut body, out))[0];
+    let (kind, payload) = &frames(|out| _ = Packer::new().pack(&envelope(sequence), &mut body, out))[0];
     split.handle_frame(now, *kind, payload).unwrap();
     split.poll_batch(now).unwrap().unwrap();
+}
+
+fn envelope(sequence: u64) -> Envelope {
+    let (sent, range) = (after(sequence).wall, TimeRange::EMPTY);
+    Envelope { version: PROTOCOL_VERSION, origin: origin(1), epoch: 1, sequence, round: 1, sent, range, seen: None }
 }
 
 /// Returns a stream with a message that follows an item for the second owner.
@@ -162,6 +160,38 @@ fn all_owners_are_asked_when_one_says_again_what_it_wants() {
     says(&mut split, after(1_001), 1, 950);
     assert_eq!(split.begin_round(after(1_001)), Some((16_384, false)));
     assert_eq!(told(&mut split, after(1_001)), [900, 950].map(|at| after(at).wall));
+}
+
+#[test]
+fn section_goes_unopened_to_the_few_owners_of_its_slots() {
+    let part = |index: u16| SlotRange::new(2_048 * index..2_048 * (index + 1)).unwrap();
+    let owner = |index| Owner { address: "owner".into(), slots: Arc::new(part(index).iter().collect()) };
+    let (mut split, now) = (stream(), after(1));
+    split.arrange(START, Arc::new(Owners::new((0..8).map(owner).collect())));
+    while let Some((branch, _)) = split.poll_dial(START) {
+        assert!(split.handle_connected(START, branch));
+    }
+    (0..8).for_each(|owner| says(&mut split, START, owner, 1));
+    assert!(split.begin_round(START).is_some());
+    (0..8).for_each(|owner| _ = sent(&mut split, START, owner));
+    // The first section has two owners, and the second one five. Each has an item for its first owner.
+    let sections = [0..4_096, 6_144..16_384].map(|slots| {
+        let (slots, mut body) = (SlotRange::new(slots).unwrap(), BodyWriter::new());
+        body.push(&FeedItem::SlotBegin { slot: slots.first, whole: false });
+        Section::of(slots, &mut body).unwrap()
+    });
+    let extras = Extras { fragment: &[], sections: &sections };
+    let (kind, payload) =
+        &frames(|out| _ = Packer::new().pack_with(&envelope(1), &mut BodyWriter::new(), extras, out))[0];
+    split.handle_frame(now, *kind, payload).unwrap();
+    split.poll_batch(now).unwrap().unwrap();
+    let got = [0, 1, 2, 3, 4].map(|owner| {
+        let branch = split.branches().nth(owner).unwrap().id();
+        let (_, payload) = frames(|out| split.poll_branch_transmit(now, branch, out)).pop()?;
+        let batch = Unpacker::new().unpack(&payload, 1 << 20).unwrap();
+        Some((batch.sections.len(), batch.items().count()))
+    });
+    assert_eq!(got, [Some((1, 0)), Some((1, 0)), None, Some((0, 1)), None]);
 }
 
 #[test]

@@ -64,6 +64,9 @@ pub enum BodyError {
     /// A slot past the last one, or an empty run of slots.
     #[error("no such slot")]
     Slot,
+    /// An item of a section that is not about its slots alone.
+    #[error("item outside the slots of its section")]
+    Section,
     /// A part that is not later than its life.
     #[error("part is not later than its life")]
     Life,
@@ -90,6 +93,11 @@ pub struct TimeRange {
 impl TimeRange {
     /// The range of a batch without stamps.
     pub const EMPTY: Self = Self { first: Time::MAX, last: Time::ZERO };
+
+    /// Returns the range that covers both.
+    pub(super) fn with(self, other: Self) -> Self {
+        Self { first: self.first.min(other.first), last: self.last.max(other.last) }
+    }
 
     fn add(&mut self, time: Time) {
         self.first = self.first.min(time);

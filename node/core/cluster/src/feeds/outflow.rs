@@ -103,6 +103,10 @@ impl Outflow {
             return (polled, None);
         }
         let (own, returns, mut watermark) = (store.origin(), self.target.purpose == Purpose::Return, None);
+        if returns {
+            // Every item has to pass here.
+            feed.set_sections(None);
+        }
         let polled = feed.poll(store, now, room, |item| {
             match item {
                 FeedItem::Watermark { origin, time } if *origin == own => watermark = Some(*time),

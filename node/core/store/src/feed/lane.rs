@@ -16,6 +16,9 @@ use crate::{
     stripe::Stripe,
 };
 
+/// Slots of which the consumer has seen more than its feed has noted, and what it has seen there.
+pub(super) type Claims = Vec<(Slot, Seen)>;
+
 /// The part of a cursor that walks one stripe.
 #[derive(Debug)]
 pub(super) struct Lane {
@@ -74,6 +77,30 @@ impl Lane {
         }
     }
 
+    /// Sends what fits into one hold of the stripe's lock. Returns the number of items and entries examined.
+    ///
+    /// The tail rests while there are `claims`, since it would send again what they cover.
+    pub(super) fn visit(
+        &mut self,
+        stripe: &mut Stripe,
+        context: &Context<'_>,
+        seen: &SeenTable,
+        claims: &mut Claims,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        if self.is_drained(stripe) {
+            return 0;
+        }
+        self.tell_flushes(stripe, context, seen, emit);
+        let read = if claims.is_empty() { self.tail(stripe, context, seen, emit) } else { 0 };
+        let looks = read
+            + self.continue_job(stripe, context, emit)
+            + self.scan(stripe, context, seen, claims, emit)
+            + self.answer(stripe, context, emit);
+        self.jobs.take_over(context);
+        1 + looks
+    }
+
     /// Returns the slots in which the last scan has lowered its claim for a region.
     pub(super) fn held_back_of(&self, region: RegionId) -> BTreeSet<Slot> {
         self.held_back.iter().filter(|(_, regions)| *regions & bit(region) != 0).map(|(slot, _)| *slot).collect()
@@ -112,7 +139,7 @@ impl Lane {
     }
 
     /// Sends the flushes that the consumer was not told yet.
-    pub(super) fn tell_flushes(
+    fn tell_flushes(
         &mut self,
         stripe: &Stripe,
         context: &Context<'_>,
@@ -236,8 +263,8 @@ impl Lane {
     /// origin. There is none during a clone, or for a region that is not heard directly. A copy that takes over
     /// without that knowledge would doubt what it holds.
     ///
-    /// Call it when everything is sent. The scans then carry no record.
-    pub(super) fn queue_unreported(&mut self, stripe: &Stripe, told: &Seen, seen: &mut SeenTable) {
+    /// Call it when everything is sent. The scans carry no record once the `claims` are noted.
+    pub(super) fn queue_unreported(&mut self, stripe: &Stripe, told: &Seen, seen: &SeenTable, claims: &mut Claims) {
         if std::mem::replace(&mut self.scans_arrived, stripe.knowledge.scans_arrived())
             == stripe.knowledge.scans_arrived()
         {
@@ -247,7 +274,7 @@ impl Lane {
         for origin in stripe.seen().origins().filter(|origin| told.at(*origin) == Time::ZERO) {
             self.queue_newer(stripe.seen(), seen, &minima, origin, |_| true);
         }
-        self.waiting.iter().for_each(|slot| seen.join(*slot, &stripe.seen().of(*slot)));
+        claims.extend(self.waiting.iter().map(|slot| (*slot, stripe.seen().of(*slot))));
     }
 
     /// Queues the slots that may have arrived here whole, and of which the consumer lacks something under the floor.

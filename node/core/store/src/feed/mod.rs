@@ -25,7 +25,9 @@
 //! vocabulary lists the items
 //! older      translates them for a consumer of an older version
 //! start      finds out what a new consumer lacks
-//! poll       walks over the stripes
+//! poll       sends the next items, and then a watermark
+//! walk       visits the stripes
+//! sections   does so on several threads
 //! lane       keeps the place in one stripe, and the slots that wait for a scan
 //! tail       sends what the log names, in runs that end in a state that the slot had
 //! scan       sends what the consumer lacks of one slot
@@ -53,11 +55,13 @@ mod pieces;
 mod poll;
 mod rounds;
 mod scan;
+mod sections;
 mod spans;
 mod stage;
 mod start;
 mod tail;
 mod vocabulary;
+mod walk;
 mod watermarks;
 
 use std::{
@@ -70,7 +74,13 @@ use clock::{Incarnation, Origin, RegionId, Time};
 use node_protocol::slot::SlotSet;
 
 use self::{lane::Lane, spans::Spans, watermarks::Cover};
-pub use self::{older::Vocabulary, owned::OwnedItem, poll::Polled, vocabulary::FeedItem};
+pub use self::{
+    older::Vocabulary,
+    owned::OwnedItem,
+    poll::Polled,
+    sections::{Emit, SectionWriter},
+    vocabulary::FeedItem,
+};
 use super::{
     node::Store,
     progress::{Seen, SeenTable},
@@ -128,6 +138,8 @@ pub struct Feed {
     ended_as_of: Option<u64>,
     lanes: Vec<Lane>,
     spans: Spans,
+    /// Takes the sections of the next poll, if that may have any.
+    sections: Option<Arc<dyn SectionWriter>>,
     /// The watermarks that were emitted.
     told: Seen,
     /// The least of the lanes' minima, unless one of them has changed since.
@@ -159,6 +171,12 @@ impl Feed {
         self.vocabulary = vocabulary;
     }
 
+    /// Lets the next poll put items into [sections](SectionWriter), if the store has a [crew](Store::crew). Only for a
+    /// consumer that understands all items.
+    pub fn set_sections(&mut self, writer: Option<Arc<dyn SectionWriter>>) {
+        self.sections = writer;
+    }
+
     /// Returns the regions that are carried because the consumer cannot hear them itself.
     pub const fn relayed(&self) -> &BTreeSet<RegionId> {
         &self.relayed
@@ -186,6 +204,7 @@ impl Feed {
             ended_as_of: None,
             lanes: Vec::new(),
             spans: Spans::default(),
+            sections: None,
             told: Seen::new(),
             minima: None,
             covers: BTreeMap::new(),

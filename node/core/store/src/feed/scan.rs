@@ -30,7 +30,11 @@ use std::{cell::LazyCell, collections::BTreeSet};
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
+use super::{
+    FeedItem, Scope, Vocabulary,
+    context::Context,
+    lane::{Claims, Lane},
+};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
@@ -94,24 +98,26 @@ struct Survey {
 }
 
 impl Lane {
-    /// Continues the current scan, or begins that of the next waiting slot. Returns the number of entries examined;
-    /// `None` if no slot waits.
+    /// Continues the current scan, or begins that of the next waiting slot. Returns the number of entries examined. A
+    /// complete scan adds to the `claims`.
     pub(super) fn scan(
         &mut self,
         stripe: &mut Stripe,
         context: &Context<'_>,
-        seen: &mut SeenTable,
+        seen: &SeenTable,
+        claims: &mut Claims,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> Option<usize> {
+    ) -> usize {
         if !self.jobs.is_empty() {
-            return None;
+            return 0;
         }
-        let mut scan = self.scan.take().or_else(|| {
+        let next = self.scan.take().or_else(|| {
             let slot = self.waiting.pop_front()?;
             // From here on the tail must send changes to entries that the scan has already passed.
             self.queued.remove(slot);
             Some(Scan::new(slot, self.reset.contains(&slot), stripe, context, seen))
-        })?;
+        });
+        let Some(mut scan) = next else { return 0 };
         if !scan.whole && scan.must_be_whole(stripe, context, false) {
             // The floor rose past the consumer during the scan.
             scan = Scan::new(scan.slot, true, stripe, context, seen);
@@ -132,7 +138,7 @@ impl Lane {
         }
         if !is_sent || !self.jobs.is_empty() {
             self.scan = Some(scan);
-            return Some(looks);
+            return looks;
         }
         let Scan { slot, whole, seen: claimed, held_back, .. } = scan;
         self.reset.remove(&slot);
@@ -150,9 +156,9 @@ impl Lane {
         if has_forgotten {
             emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.knowledge.forgotten(slot) });
         }
-        seen.join(slot, &claimed);
+        claims.push((slot, claimed.clone()));
         emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
-        Some(looks)
+        looks
     }
 }
 

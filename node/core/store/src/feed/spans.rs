@@ -21,7 +21,7 @@ use clock::Now;
 
 use super::{
     Feed, FeedItem,
-    poll::{Locking, Walk},
+    walk::{Locking, Walk, Walked},
 };
 use crate::{
     limits::{SPAN_BYTES_MAX, SPAN_WALKS_MAX},
@@ -60,29 +60,32 @@ impl Feed {
         bytes_max: usize,
         walk: Walk,
         mut emit: impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> bool {
+    ) -> Walked {
         let is_link = self.consumer.region() != store.origin().region();
         let most = bytes_max.saturating_add(if is_link { bytes_max } else { SPAN_BYTES_MAX });
         let (mut room, mut bytes, mut unfinished, mut locking) = (bytes_max, 0, 0, Locking::OneByOne);
+        let mut has_emitted = false;
         loop {
             let before = store.spans();
-            let is_drained = self.walk(store, now, room, walk, locking, &mut |item| {
+            let mut walked = self.walk(store, now, room, walk, locking, &mut |item| {
                 let taken = emit(item);
-                bytes += taken;
+                (bytes, has_emitted) = (bytes + taken, true);
                 taken
             });
-            let after = store.spans();
+            has_emitted |= walked.has_emitted;
+            walked.has_emitted = has_emitted;
+            let (after, is_drained) = (store.spans(), walked.is_drained);
             if is_drained && (after == before || locking == Locking::All) {
                 (self.spans.sent, self.spans.is_behind) = (before, false);
-                return true;
+                return walked;
             }
             if after == self.spans.sent || !self.spans.is_always && store.owned().is_none() {
-                return is_drained;
+                return walked;
             }
             unfinished += usize::from(!is_drained);
             if !is_drained && (self.spans.is_behind || bytes >= most || unfinished == SPAN_WALKS_MAX) {
                 self.spans.is_behind = true;
-                return false;
+                return walked;
             }
             (room, locking) = (most.saturating_sub(bytes), if is_drained { Locking::All } else { Locking::OneByOne });
         }

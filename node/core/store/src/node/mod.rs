@@ -20,7 +20,7 @@ use std::{
     fmt,
     ops::RangeInclusive,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, TryLockError,
         atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -47,7 +47,7 @@ use super::{
     tracking::{Listener, Listening},
     waiters::Waiters,
 };
-use crate::{cpu::Apart, limits::STRIPES_MAX, prefix_map::PrefixMap};
+use crate::{cpu::Apart, crew::Crew, limits::STRIPES_MAX, prefix_map::PrefixMap};
 
 /// Options for building a store.
 #[derive(Clone, Debug)]
@@ -105,6 +105,7 @@ pub struct Store {
     /// The stripe at which eviction continues.
     evict_hand: Apart<AtomicUsize>,
     wake: RwLock<Vec<Box<dyn Fn() + Send + Sync>>>,
+    crew: OnceLock<Box<dyn Crew>>,
 }
 
 /// A lock begins a cache line, which it shares with the fields that every command writes. The numbers count the threads
@@ -201,7 +202,18 @@ impl Store {
             spans: Apart::default(),
             evict_hand: Apart::default(),
             wake: RwLock::default(),
+            crew: OnceLock::new(),
         }
+    }
+
+    /// Sets the threads that help busy feeds and intakes. Later calls have no effect.
+    pub fn set_crew(&self, crew: impl Crew + 'static) {
+        _ = self.crew.set(Box::new(crew));
+    }
+
+    /// Returns those threads, if there are any.
+    pub fn crew(&self) -> Option<&dyn Crew> {
+        self.crew.get().map(|crew| &**crew)
     }
 
     /// Keeps only so many changes in the log until the first feed begins, for a node that may never have one.
@@ -230,6 +242,12 @@ impl Store {
     #[inline]
     pub fn stripe_of(&self, slot: Slot) -> usize {
         usize::from(slot.number() >> self.shift)
+    }
+
+    /// Returns the slots of a stripe.
+    pub(crate) fn slots_of(&self, index: usize) -> SlotRange {
+        let first = |index: usize| (index << self.shift) as u16;
+        SlotRange::new(first(index)..first(index + 1)).expect("the stripe exists")
     }
 
     /// Returns the numbers of the stripes that hold `slots`.
@@ -519,7 +537,12 @@ impl Store {
 
     /// Returns a number that grows with each item of the log, and with each change of the speakers.
     pub fn changes(&self) -> u64 {
-        self.appended.iter().map(|length| length.load(Relaxed)).sum::<u64>() + self.matrix().changes()
+        self.appended() + self.matrix().changes()
+    }
+
+    /// As [`log_end`](Self::log_end), without a lock. The latest changes may be missing.
+    pub fn appended(&self) -> u64 {
+        self.appended.iter().map(|length| length.load(Relaxed)).sum()
     }
 
     /// Returns how many changes the log has recorded since the start.

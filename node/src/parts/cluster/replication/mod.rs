@@ -5,7 +5,7 @@
 //!
 //! # A separate thread
 //! A replica that loads all of its data keeps a core busy for seconds. Raft's heartbeats and the lease cannot wait for
-//! that, so replication runs on its own thread.
+//! that, so replication runs on its own thread. With a backlog, the store's crew does most of the work.
 
 mod drops;
 mod followers;

@@ -12,14 +12,14 @@ use geo_link::ends::{
     Disconnect, Listener, {self},
 };
 use geo_link_core::stream::{
-    Applied, Authority, BodyError, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink,
+    Applied, Authority, BodyError, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Section, Sink,
     StreamEnd, Want,
 };
 use node_cluster::{
     Epoch, Purpose,
     feeds::{FullCopy, Inflow, Need},
 };
-use node_store::{Changes, FeedItem};
+use node_store::{Changes, Crew, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
@@ -89,14 +89,7 @@ impl Sink for Feeding<'_> {
         receiver: &mut Receiver,
         now: Now,
     ) -> Result<(), StreamEnd> {
-        if self.inflow.is_replaced(self.shared) {
-            return Err(StreamEnd::Closed(Refusal::Replaced));
-        }
-        // No slot is dropped while items are applied.
-        let drops = self.shared.drops.lock();
-        if self.inflow.is_ended_by(*drops) {
-            return Err(StreamEnd::Dropped);
-        }
+        let _held = self.hold_slots()?;
         let (store, mut changes) = (&self.shared.store, Changes::default());
         for item in items {
             let item = item.map_err(Malformed::from)?;
@@ -111,6 +104,15 @@ impl Sink for Feeding<'_> {
         }
         changes.end(store, |change| self.inflow.intake.take_change(store, change, receiver.sender_seen(), now))?;
         Ok(())
+    }
+
+    fn threads(&self) -> usize {
+        self.shared.store.crew().map_or(1, Crew::threads)
+    }
+
+    fn apply_sections(&mut self, sections: &[Section], receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
+        let _held = self.hold_slots()?;
+        receiver.take_sections(sections, &mut self.inflow.intake, &self.shared.store, now, &|item| Ok(item))
     }
 
     fn applied(&mut self, applied: Applied) {
@@ -137,7 +139,16 @@ impl Sink for Feeding<'_> {
     }
 }
 
-impl Feeding<'_> {
+impl<'a> Feeding<'a> {
+    /// Keeps all slots from being dropped while items are applied, unless the feed has to end.
+    fn hold_slots(&self) -> Result<impl Sized + use<'a>, StreamEnd> {
+        if self.inflow.is_replaced(self.shared) {
+            return Err(StreamEnd::Closed(Refusal::Replaced));
+        }
+        let drops = self.shared.drops.lock();
+        if self.inflow.is_ended_by(*drops) { Err(StreamEnd::Dropped) } else { Ok(drops) }
+    }
+
     fn greeted(&mut self, hello: &Hello, receiver: &mut Receiver, now: Now) {
         self.primary = (self.inflow.purpose == Purpose::Follow).then_some((hello.origin, Time::ZERO));
         if !self.inflow.handle_greeting(hello.origin, Epoch(hello.claim.epoch)) {

@@ -23,6 +23,8 @@ impl World {
         let branches = self.splits.values().flat_map(|split| split.split.branches().map(Branch::sender));
         let mut in_flight = streams.chain(branches).map(|sender| (sender.in_flight_bytes(), sender.newest_bytes()));
         let more = if self.options.has_collections { PIECES_MORE } else { BATCH_MORE };
+        // A batch may have a section of each of the two stripes before its body, and each is like two batches.
+        let more = if self.options.has_sections { more + 2 * (2 * BATCH_BYTES + more) } else { more };
         let [window, more] = [WINDOW_BYTES, more].map(|bytes| self.options.crowded(bytes));
         match in_flight.find(|(all, newest)| all - newest >= window || *all > window + BATCH_BYTES + more) {
             Some((all, newest)) => {

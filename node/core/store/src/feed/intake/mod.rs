@@ -12,6 +12,7 @@ mod copy;
 mod deposed;
 mod full;
 mod keys;
+mod sections;
 mod waiting;
 
 use std::{collections::BTreeMap, sync::Arc};

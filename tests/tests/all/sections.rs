@@ -1,0 +1,64 @@
+//! Several threads send and apply a backlog, between two clusters of three shards.
+
+use anyhow::{Result, ensure};
+use meridian_tests::{Lab, Node, thread_times, until, with_lab};
+use redis::pipe;
+use serde_json::json;
+
+const KEYS: usize = 10_000;
+const LAB: &[&str] = &[
+    "--regions=us-east,eu-west",
+    "--primaries=3",
+    "--node-set=node.workers=4",
+    "--node-set=cluster.proxy=127.0.0.1:0",
+];
+
+#[test]
+fn backlog_of_a_cut_reaches_primaries_and_replicas_through_the_crews() {
+    with_lab(LAB, |lab| {
+        let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));
+        let mut writer = lab.connect_to_proxy(&us.nodes[0])?;
+        // In a silent cut the sender would go on sending, as far as its window goes.
+        lab.pairs().try_for_each(|(from, to)| lab.wan.change(&from.name, &to.name, &json!({ "state": "reset" })))?;
+        for keys in (0..KEYS).collect::<Vec<_>>().chunks(500) {
+            let mut writes = pipe();
+            for key in keys {
+                writes
+                    .set(key, value(*key))
+                    .incr(format!("count:{}", key % 100), key)
+                    .sadd(format!("set:{}", key % 7), key);
+            }
+            writes.exec(&mut writer)?;
+        }
+        lab.wan.heal()?;
+        lab.until_caught_up()?;
+        check_keys(lab, &eu.nodes[0])?;
+        let count = |role| eu.nodes_of_role(role).map(|node| node.metric("meridian_keys")).sum::<Result<f64>>();
+        until("the replicas have all keys", || Ok((count("replica")? == (KEYS + 107) as f64).then_some(())))?;
+        for primaries in [us.primaries()?, eu.primaries()?] {
+            let threads = primaries.iter().map(|node| thread_times(node.pid)).collect::<Result<Vec<_>>>()?;
+            let has_helped = threads.iter().flatten().any(|(_, (name, _))| name.starts_with("crew"));
+            ensure!(has_helped, "one thread has done all the work of {}", primaries[0].name);
+        }
+        lab.check_no_counted_loss()
+    });
+}
+
+fn check_keys(lab: &Lab, node: &Node) -> Result<()> {
+    let mut reader = lab.connect_to_proxy(node)?;
+    for keys in (0..KEYS).collect::<Vec<_>>().chunks(500) {
+        let values: Vec<String> = keys.iter().fold(&mut pipe(), |reads, key| reads.get(key)).query(&mut reader)?;
+        ensure!(values.into_iter().eq(keys.iter().copied().map(value)), "a key from {} on differs", keys[0]);
+    }
+    let counts = (0..100).map(|number| format!("count:{number}"));
+    let counts: Vec<usize> = counts.fold(&mut pipe(), |reads, key| reads.get(key)).query(&mut reader)?;
+    ensure!(counts.iter().sum::<usize>() == (0..KEYS).sum::<usize>(), "{counts:?}");
+    let sizes: Vec<usize> =
+        (0..7).fold(&mut pipe(), |reads, it| reads.scard(format!("set:{it}"))).query(&mut reader)?;
+    ensure!(sizes.iter().sum::<usize>() == KEYS, "{sizes:?}");
+    Ok(())
+}
+
+fn value(key: usize) -> String {
+    format!("{key:08}").repeat(250)
+}
