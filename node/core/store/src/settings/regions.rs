@@ -72,7 +72,7 @@ impl Settings {
     }
 
     /// Returns the time up to which the regions that are not away have confirmed the writes of this node; zero if none
-    /// is away. It only chooses the kind of a [trace](crate::progress::Traces), and either kind is safe.
+    /// is away. It only chooses the kind of a trace, and either kind is safe.
     pub fn confirmed(&self) -> Time {
         Time::from_ntp64(self.confirmed.load(Relaxed))
     }
