@@ -76,7 +76,7 @@ impl Stripe {
             }
             if !(is_fold || is_value && head.is_ended_by(record.stamp)) {
                 let merge = |stripe: &mut Self| stripe.apply_under_collection(at, record, sender_seen, now);
-                let outcome = self.correcting_older(at, record.key, now, merge)?;
+                let outcome = self.correcting_older(at, record.key, record.stamp, now, merge)?;
                 self.disturb_fill(at, record.key, record.stamp, outcome);
                 return Ok(outcome);
             }

@@ -64,31 +64,35 @@ impl Stripe {
     }
 
     /// Does a `merge` into the collection of a key. If that changes a patched string under the stamp that an older node
-    /// may have for it, writes the string again.
+    /// may have for it, writes the string again. `top` is the latest write that is merged.
     #[inline]
     pub(super) fn correcting_older(
         &mut self,
         at: Address,
         key: &[u8],
+        top: Stamp,
         now: Time,
         merge: impl FnOnce(&mut Self) -> Result<Outcome, HeapFull>,
     ) -> Result<Outcome, HeapFull> {
         let has_older = !self.settings.takes_remainders(now) && self.knowledge.may_stamp(at.slot);
-        let (before, outcome) = (has_older.then(|| self.patched_value(at, key)).flatten(), merge(self)?);
+        let (before, outcome) = (has_older.then(|| self.patched_value(at, key, top)).flatten(), merge(self)?);
         if let Some((stamp, before)) = before
-            && let Some((_, (value, expiry))) = self.patched_value(at, key).filter(|it| it.0 == stamp && it.1 != before)
+            && let Some((_, (value, expiry))) =
+                self.patched_value(at, key, top).filter(|it| it.0 == stamp && it.1 != before)
         {
             self.write(at, key, &value, expiry, now)?;
         }
         Ok(outcome)
     }
 
-    /// Returns the state of a key, if it is a patched string.
+    /// Returns the state of a key, if it is a patched string that keeps its stamp through a write with `top`.
     #[cold]
-    fn patched_value(&self, at: Address, key: &[u8]) -> Option<Patched> {
+    fn patched_value(&self, at: Address, key: &[u8], top: Stamp) -> Option<Patched> {
         let held = Entry::at(&self.heap, self.find(at, key)?);
         match self.as_string(held).filter(|_| shape_of(held).is_some_and(Shape::is_patched))? {
-            Record { stamp, state: State::Value { bytes, expiry }, .. } => Some((stamp, (bytes.to_vec(), expiry))),
+            Record { stamp, state: State::Value { bytes, expiry }, .. } if top <= stamp => {
+                Some((stamp, (bytes.to_vec(), expiry)))
+            }
             _ => None,
         }
     }
