@@ -160,6 +160,10 @@ pub const FILL_TOKEN_VISITS: usize = 256;
 /// part in this many of their budget, and hidden collections of their share. Policy: the members are dropped.
 pub const KEPT_CREATIONS_SHARES: usize = 4;
 
+/// An evicted collection keeps the recent changes of other regions, while hidden collections take less than one part in
+/// this many of their share. Policy: the changes are dropped, so that this region's own find room.
+pub const KEPT_RELAYED_SHARES: usize = 2;
+
 /// An evicted collection keeps unsent changes of this size, in bytes. They are copied in one hold of the lock. Policy:
 /// more are dropped, and the other regions lose the older members.
 pub const KEPT_CHANGE_BYTES_MAX: usize = 1 << 20;

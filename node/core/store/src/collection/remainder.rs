@@ -41,6 +41,8 @@ pub(crate) struct Unsent {
 pub(crate) struct Room {
     /// For one that [has an older part](Head::has_older_part) in other regions.
     pub(crate) of_older: usize,
+    /// The same, if only other regions have changed it. This node may have to relay their changes.
+    pub(crate) of_relayed: usize,
     /// For a new or replaced one; `None` if not even its entry keeps any. Another region has rarely more of it.
     pub(crate) of_new: Option<usize>,
 }
@@ -53,9 +55,12 @@ impl Collection {
     ///
     /// Returns the stamp up to which this forgets removals, if it does.
     pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) -> Option<Stamp> {
-        let room = if self.head.has_older_part(settled) { Some(room.of_older) } else { room.of_new };
-        // Another region keeps its own changes.
-        let room = room.map(|bytes| if self.head.has_unsent(unsent) { bytes } else { 0 });
+        let room = match (self.head.has_older_part(settled), self.head.has_unsent(unsent)) {
+            (true, true) => Some(room.of_older),
+            (true, false) => Some(room.of_relayed),
+            (false, true) => room.of_new,
+            (false, false) => room.of_new.map(|_| 0),
+        };
         let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
         // A write stays: `lost` ends at the last dropped write, not at the frontier. A node that is behind `lost` hides
         // its collection, and a new primary may be behind the frontier although it has all members.

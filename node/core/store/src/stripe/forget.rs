@@ -7,7 +7,10 @@ use super::Stripe;
 use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
-    limits::{KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE},
+    limits::{
+        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, SPARED_FORGOTTEN_AT_ONCE,
+        SPARED_SIFTED_AT_ONCE,
+    },
     memory::{Entry, Handle},
     progress::Trace,
     records::{Address, Kind, Record, Sabotage, State},
@@ -104,10 +107,15 @@ impl Stripe {
 
     fn room_for_changes(&self) -> Room {
         let settings = &self.settings;
-        let free = settings.hidden_room().unwrap_or(0);
+        let free = |shares: usize| {
+            (settings.hidden_bytes_max() / shares).saturating_sub(settings.hidden_bytes()).min(KEPT_CHANGE_BYTES_MAX)
+        };
         let takes_new = settings.tombstone_bytes() < settings.tombstone_bytes_max() / KEPT_CREATIONS_SHARES;
-        let of_new = (settings.hidden_bytes_max() / KEPT_CREATIONS_SHARES).saturating_sub(settings.hidden_bytes());
-        Room { of_older: free.min(KEPT_CHANGE_BYTES_MAX), of_new: takes_new.then(|| of_new.min(KEPT_CHANGE_BYTES_MAX)) }
+        Room {
+            of_older: free(1),
+            of_relayed: free(KEPT_RELAYED_SHARES),
+            of_new: takes_new.then(|| free(KEPT_CREATIONS_SHARES)),
+        }
     }
 
     /// Returns the writes to a slot that no other region may have.

@@ -185,3 +185,19 @@ fn change_that_has_overtaken_its_creation_is_not_forgotten_for_lack_of_room() {
     let ms = settle_and_ask(&[us, eu, asia], 20);
     assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["a", "b"]; 3]);
 }
+
+#[test]
+fn relay_that_evicts_a_set_passes_on_the_large_changes_of_both_sides() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "SADD {t}k old", 1);
+    settle(&[us, eu, asia], 2);
+    for (writer, name) in [(us, "u"), (asia, "a")] {
+        let names: Vec<_> = (0..200).map(|number| format!("{name}{number}")).collect();
+        run(writer, &format!("SADD {{t}}k {}", names.join(" ")), 10);
+        Link::new(writer, eu, 11).flow(11);
+    }
+    evict(eu, "{t}k", 12);
+    relay(eu, us, asia, 13).flow(13);
+    relay(eu, asia, us, 13).flow(13);
+    assert_eq!([us, asia].map(|store| run(store, "SCARD {t}k", 13)), [[":401"]; 2]);
+}
