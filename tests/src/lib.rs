@@ -53,7 +53,7 @@ pub use lab::{Lab, of_one_node, with_lab};
 pub use load::{Load, Promise, Written};
 pub use lone::{LoneNode, info};
 pub use machines::{Machines, Network, OneWayCut, has_namespaces, with_machines};
-pub use members::{ListedNode, key_of, members, until_feeds, until_follows, until_members};
+pub use members::{ListedNode, key_of, members, replica_of, until_feeds, until_follows, until_members};
 pub use node::{LinkIn, LinkOut, Links, Node, Status};
 pub use operator::{fail_over, operate, operate_regions, until_status};
 pub use process::{

@@ -316,3 +316,7 @@ pub const YIELD_FOR_RELAY: Duration = Duration::from_secs(1);
 
 /// How long it waits for regions that are still catching up. Policy: it sends, and keys may be in doubt.
 pub const YIELD_MAX: Duration = Duration::from_secs(600);
+
+/// The rows that a primary keeps until its replicas have what they say. Policy: the latest one is replaced, so the
+/// frontier moves in larger steps.
+pub(crate) const UNREPLICATED_ROWS_MAX: usize = 16;

@@ -154,6 +154,7 @@ impl Incoming {
                 // A row that has overtaken its claim says nothing about the slots that the sender has given away.
                 if matrix.claimed(*origin).is_none_or(|slots| row.is_about(slots)) {
                     matrix.report(*origin, &row.seen);
+                    matrix.report_replicated(*origin, row.replicated);
                 }
             }),
             ReceiverEvent::Held(_) => self.note_held(links, true),

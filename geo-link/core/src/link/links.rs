@@ -23,6 +23,7 @@ use crate::{
         lag::{Leads, certainly_ahead, lag},
         refill::Refill,
         relay::LastHeard,
+        replicated::Replicated,
     },
     stream::{Hello, Refusal, SeenRow, Vouched},
 };
@@ -72,6 +73,7 @@ pub struct Links<E> {
     wishes_changed: bool,
     /// What was seen in all slots, and until when that is used, in monotonic time.
     row: Option<(Duration, Option<Arc<SlotSet>>, SeenRow)>,
+    replicated: Replicated,
     heartbeat: Duration,
 }
 
@@ -104,6 +106,7 @@ impl<E> Links<E> {
             leads: Leads::default(),
             wishes_changed: false,
             row: None,
+            replicated: Replicated::default(),
             heartbeat,
         }
     }
@@ -303,7 +306,9 @@ impl<E> Links<E> {
         {
             return row.clone();
         }
-        let row = SeenRow::new(store.seen_minima(now), owned.as_deref());
+        let (mut row, as_of) =
+            (SeenRow::new(store.seen_minima(now), owned.as_deref()), store.settings().copied_as_of());
+        row.replicated = self.replicated.note((now.monotonic, &row.seen), as_of, store.matrix().live_origins());
         self.row = Some((now.next_tick(self.heartbeat), owned, row.clone()));
         row
     }

@@ -2,7 +2,8 @@
 //!
 //! A link A -> B carries the writes of region A to region B. All streams of one store share [`Links`]: `admission`
 //! (which peers may speak for a region), `refill` (how an empty region gets its data), `owed` (what a clone may have
-//! left out), `relay` (which regions must be relayed), `precedence` (which go first after a long cut) and `lag`.
+//! left out), `relay` (which regions must be relayed), `precedence` (which go first after a long cut), `replicated`
+//! (how much of a report would outlast a failover) and `lag`.
 //! `outgoing` and `incoming` connect the two ends of a stream to a store, and `entitlement` checks what a peer says.
 //! [`Split`] distributes a stream among several slot owners. [`Auditor`] compares the data of two regions.
 //! [`Departures`] holds published messages until their stream may carry them.
@@ -19,6 +20,7 @@ mod owed;
 mod precedence;
 mod refill;
 mod relay;
+mod replicated;
 mod split;
 mod unwanted;
 

@@ -13,7 +13,7 @@
 //! # The slots of a row
 //! The row of a primary is about the slots that it owns. When slots move, a row can arrive before the claim that names
 //! them, so since version 5 a row carries a checksum of its slots, as a pair with the origin number one. See
-//! [`SeenRow`].
+//! [`SeenRow`]. Since version 6, a pair with the origin number two says how far the primary's replicas have come.
 //!
 //! Rows and tables are validated when they are read: an invalid origin, a run that extends past the last slot, or too
 //! many origins make a message malformed. A missing run reads as "seen up to zero", which costs a scan but is safe.
@@ -31,6 +31,9 @@ pub(crate) const BASE: u16 = 0;
 
 /// Marks the pair that holds the checksum of a row's slots. No origin has this number.
 const ABOUT: u16 = 1;
+
+/// Marks the pair that holds [`SeenRow::replicated`]. No origin has this number.
+const REPLICATED: u16 = 2;
 
 /// The most origins that are accepted in a row or table: all that can exist. A peer of an earlier version never forgets
 /// one.
@@ -51,6 +54,8 @@ pub(crate) fn sent_base(base: Time) -> Option<u64> {
 pub struct SeenRow {
     /// For each origin, the least time over the slots.
     pub seen: Seen,
+    /// The sender's replicas may lack what it has seen after this time.
+    pub replicated: Time,
     /// The checksum of the slots; `None` if they are all slots, or if the sender's version does not tell.
     about: Option<u32>,
 }
@@ -58,7 +63,7 @@ pub struct SeenRow {
 impl SeenRow {
     /// Creates the row of a node that owns `slots` (`None` means all).
     pub fn new(seen: Seen, slots: Option<&SlotSet>) -> Self {
-        Self { seen, about: slots.filter(|slots| **slots != SlotSet::all()).map(checksum) }
+        Self { seen, replicated: Time::MAX, about: slots.filter(|slots| **slots != SlotSet::all()).map(checksum) }
     }
 
     /// Returns whether the row may be taken for a statement about these slots.
@@ -69,11 +74,13 @@ impl SeenRow {
     /// Leaves out what a peer of this version cannot read.
     pub(crate) fn for_version(self, version: u16) -> Self {
         let seen = if reads_base(version) { self.seen } else { self.seen.without_base() };
-        Self { seen, about: self.about.filter(|_| version >= 5) }
+        let replicated = if version >= 6 { self.replicated } else { Time::MAX };
+        Self { seen, replicated, about: self.about.filter(|_| version >= 5) }
     }
 
     pub(crate) fn to_wire(&self) -> Row {
         let mut row = Row::of(&self.seen);
+        row.0.extend((self.replicated < Time::MAX).then_some((REPLICATED, self.replicated.ntp64())));
         row.0.extend(self.about.map(|about| (ABOUT, about.into())));
         row
     }
@@ -81,7 +88,9 @@ impl SeenRow {
     /// Reads the row of a batch. Returns `None` if the batch contains no row.
     pub(crate) fn from_wire(mut row: Row) -> Result<Option<Self>, Malformed> {
         let about = row.0.pop_if(|(origin, _)| *origin == ABOUT).map(|(_, about)| about as u32);
-        Ok(row.read()?.map(|seen| Self { seen, about }))
+        let replicated = row.0.pop_if(|(origin, _)| *origin == REPLICATED);
+        let replicated = replicated.map_or(Time::MAX, |(_, time)| Time::from_ntp64(time));
+        Ok(row.read()?.map(|seen| Self { seen, replicated, about }))
     }
 }
 
@@ -199,6 +208,15 @@ mod tests {
         assert_eq!(runs(vec![(0, 1)]), Err(Malformed::Slots));
         assert_eq!(Table(vec![Column(3, vec![])]).read().map(drop), Err(Malformed::Origin(3)));
         assert_eq!(Row(vec![(3, 1)]).read(), Err(Malformed::Origin(3)));
+    }
+
+    #[test]
+    fn a_row_says_how_far_replicas_have_come_since_version_6() {
+        let seen: Seen = [(origin(1), Time::from_ntp64(9))].into_iter().collect();
+        let plain = SeenRow::new(seen, Some(&SlotSet::new()));
+        let row = SeenRow { replicated: Time::from_ntp64(7), ..plain.clone() };
+        let read = |version| SeenRow::from_wire(row.clone().for_version(version).to_wire()).unwrap().unwrap();
+        assert_eq!([5, 6].map(read), [plain, row.clone()]);
     }
 
     #[test]

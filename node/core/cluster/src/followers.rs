@@ -8,9 +8,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use clock::Time;
+use node_store::Settings;
 
 use super::{
     id::{Epoch, NodeId},
+    limits::AWAITED_REPLICA_LAG_MAX,
     map::{ClusterMap, Health},
     transfers::Following,
 };
@@ -146,8 +148,20 @@ impl Followers {
         self.nodes.values().filter(is_good).count()
     }
 
+    /// Holds the frontier back for these replicas, in this region and in the others. Call it at intervals.
+    pub fn hold_frontier(&self, settings: &Settings, now: Duration) {
+        settings.set_frontier_limit(self.least().unwrap_or(Time::MAX));
+        settings.set_copied_as_of(self.awaited_as_of(now).unwrap_or(Duration::MAX));
+    }
+
+    /// Returns the least [`Follower::as_of`] among the replicas that other regions wait for.
+    fn awaited_as_of(&self, now: Duration) -> Option<Duration> {
+        let copies = self.nodes.values().filter(|follower| follower.until > Time::ZERO);
+        copies.map(|follower| follower.as_of).filter(|as_of| now <= *as_of + AWAITED_REPLICA_LAG_MAX).min()
+    }
+
     /// Returns the time up to which all followers have everything; none if there are no followers.
-    pub fn least(&self) -> Option<Time> {
+    fn least(&self) -> Option<Time> {
         self.nodes.values().map(|follower| follower.until).min()
     }
 
@@ -204,6 +218,18 @@ mod tests {
         followers.lost(node(1), REPLICA);
         assert_eq!((followers.count(at(5)), followers.count(at(6))), (1, 0));
         assert_eq!(followers.online(Duration::from_secs(1), Duration::from_secs(10)), 0);
+    }
+
+    #[test]
+    fn other_regions_wait_for_the_slowest_replica_unless_it_is_empty_or_long_gone() {
+        let (mut followers, second) = (Followers::default(), Duration::from_secs);
+        [1, 2, 3].into_iter().for_each(|number| followers.expect(node(number), REPLICA));
+        for (number, as_of) in [(1, second(1)), (2, second(5))] {
+            followers.acknowledged(node(number), REPLICA, Settled { as_of, ..settled(5) }, as_of);
+        }
+        followers.lost(node(1), REPLICA);
+        let awaited = [6, 12, 16].map(|now| followers.awaited_as_of(second(now)));
+        assert_eq!(awaited, [Some(second(1)), Some(second(5)), None]);
     }
 
     #[test]

@@ -114,3 +114,10 @@ pub const STEP_ASIDE_PAUSE: Duration = Duration::from_secs(5);
 ///
 /// Policy: a primary hands its slots over to a replica; if there is none, writes are refused.
 pub const MARK_OVERDUE: Duration = Duration::from_secs(2);
+
+/// How far a replica may be behind while other regions wait for it before they forget. That is several leases, so it
+/// covers a failover after the replica was cut off.
+///
+/// Policy: they go on without it, since a dead replica must not fill their budgets. If it is promoted all the same, it
+/// drops the keys that they have evicted in the slots where it is behind.
+pub const AWAITED_REPLICA_LAG_MAX: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use std::{
 };
 
 use bus::{Bus, ticks::ticks};
-use clock::{Incarnation, Time};
+use clock::Incarnation;
 use meridian_node::{
     parts::{
         cluster::{
@@ -321,10 +321,9 @@ impl NodeAgent {
         let (config, now) = (&server.config.cluster, self.now());
         let followers = self.followers().lock();
         let online = followers.online(now, config.min_replicas_max_lag);
-        let limit = followers.least().unwrap_or(Time::MAX);
+        followers.hold_frontier(server.store.settings(), now);
         drop(followers);
         cluster.set_enough_replicas(online >= config.min_replicas_to_write as usize);
-        server.store.settings().set_frontier_limit(limit);
     }
 
     /// Sends one report, and applies the answer.

@@ -222,8 +222,7 @@ impl Process {
 
     /// Does periodic work: updates what may be forgotten, and forgets it.
     pub(crate) fn keep_house(&mut self, now: Now) {
-        let least = self.followers.least().unwrap_or(Time::MAX);
-        self.store.settings().set_frontier_limit(least);
+        self.followers.hold_frontier(self.store.settings(), now.monotonic);
         self.store.advance_frontier(now);
         if self.broken == Some(Broken::FrontierRunsAhead) && self.progress.serving().is_some() {
             self.store.settings().set_frontier(now.wall);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    LoneNode, Node, Region, fail_over, info, of_one_node, operate, until, until_feeds, verify, with_lab,
+    LoneNode, Node, Region, fail_over, info, of_one_node, operate, replica_of, until, verify, with_lab,
 };
 use redis::{Connection, cmd};
 
@@ -180,14 +180,6 @@ fn consumer_at_the_proxy_gets_each_entry_once_through_a_failover_a_slot_move_and
 fn owner(region: &Region) -> Result<&Node> {
     let serves = |node: &&Node| node.run::<usize>(&["XLEN", "jobs"]).is_ok();
     until("a node serves the stream", || Ok(region.nodes.iter().find(serves)))
-}
-
-/// Returns the replica of a primary, once it is fed.
-fn replica_of<'r>(region: &'r Region, primary: &Node) -> Result<&'r Node> {
-    let line = format!("master_port:{}\r", primary.addr.rsplit(':').next().unwrap_or_default());
-    let follows = |node: &&Node| node.run::<String>(&["INFO", "replication"]).is_ok_and(|info| info.contains(&line));
-    let replica = until("the primary has a replica", || Ok(region.nodes.iter().find(follows)))?;
-    until_feeds(primary, replica).map(|()| replica)
 }
 
 /// Adds entries, and returns their ids.

@@ -1,7 +1,14 @@
 //! A node that runs out of memory destroys nothing: neither what its policy protects, nor what other regions hold.
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
-use meridian_tests::{Lab, Node, fail_over, of_one_node, operate_regions, until, until_feeds, with_lab};
+use meridian_tests::{
+    Frozen, Lab, Node, fail_over, note, of_one_node, operate_regions, replica_of, until, until_feeds, with_lab,
+};
+use node_cluster::limits::AWAITED_REPLICA_LAG_MAX;
+use rand::{Rng, SeedableRng};
+use rand_pcg::Pcg64Mcg;
 use redis::{ErrorKind, pipe};
 use serde_json::json;
 
@@ -82,21 +89,21 @@ fn full_region_lets_additions_wait_and_catches_up_when_consumers_have_made_room(
     });
 }
 
-/// Lets the small region evict all that it has.
+/// Lets the small region evict all that its first shard has. The tag `{b}` lies there.
 fn crowd_out(lab: &Lab, keys: &[String]) -> Result<()> {
     let small = lab.region("small");
     small.run::<()>(&["CONFIG", "SET", "maxmemory", "16mb", "maxmemory-policy", "allkeys-lru"])?;
     let (mut connection, mut numbers) = (small.connect()?, 0..);
     until("the small region has evicted the keys", || {
         let mut fillers = pipe();
-        numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("filler:{number}"), job(0)));
+        numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("{{b}}filler:{number}"), job(0)));
         fillers.exec(&mut connection)?;
         Ok((redis::cmd("EXISTS").arg(keys).query::<usize>(&mut connection)? == 0).then_some(()))
     })?;
     // LRU counts whole seconds. Within the same one, it may evict a key that has just come back instead of a filler.
-    small.run::<()>(&["SET", "last", "filler"])?;
+    small.run::<()>(&["SET", "{b}last", "filler"])?;
     until("the fillers are older than what comes next", || {
-        Ok((small.run::<u64>(&["OBJECT", "IDLETIME", "last"])? > 0).then_some(()))
+        Ok((small.run::<u64>(&["OBJECT", "IDLETIME", "{b}last"])? > 0).then_some(()))
     })
 }
 
@@ -126,6 +133,50 @@ fn writes_to_evicted_keys_merge_with_what_the_large_region_holds() {
                 ensure!(region.run::<i64>(&["TTL", key])? > 0, "{key} has lost its expiry in {}", region.name);
             }
         }
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn replica_that_is_promoted_without_a_delete_keeps_what_the_small_region_has_evicted() {
+    // The second shard keeps a majority of the voters.
+    with_lab(&["--regions=large,small", "--primaries=2", "--replicas=1", "--wan=none"], |lab| {
+        let keys: Vec<_> = (0..100).map(|number| format!("{{b}}{number}")).collect();
+        let [large, small] = &lab.regions[..] else { panic!("two regions") };
+        let heir = large.place(&replica_of(large, large)?.addr);
+        keys.iter().try_for_each(|key| large.run::<()>(&["SET", key, "v"]))?;
+        lab.until_caught_up()?;
+        crowd_out(lab, &keys)?;
+        lab.until_caught_up()?;
+        large.until_result(&["WAIT", "1", "100"], &1)?;
+
+        let (frozen_at, frozen) = (Instant::now(), Frozen::freeze(large.nodes[heir].pid)?);
+        // More than the sockets hold, so that the replica gets nothing of what follows.
+        let (mut connection, mut noise) = (large.connect()?, vec![0_u8; 1 << 20]);
+        for number in 0..16 {
+            Pcg64Mcg::seed_from_u64(number).fill_bytes(&mut noise);
+            redis::cmd("SET").arg(format!("{{b}}noise{number}")).arg(&noise).exec(&mut connection)?;
+        }
+        large.run::<()>(&["DEL", &keys[0]])?;
+        large.until_result(&["REGION", "WAIT", "1", "1000"], &1)?;
+        let deleted = Instant::now();
+        until("the small region has forgotten the delete, or waits for the replica", || {
+            let (since, age) = (deleted.elapsed().as_secs_f64(), small.metric("meridian_frontier_age_seconds")?);
+            Ok((age + 0.5 < since || age > 2.0).then_some(()))
+        })?;
+        lab.regions[0].nodes[0].kill()?;
+        if frozen_at.elapsed() > AWAITED_REPLICA_LAG_MAX * 9 / 10 {
+            note("SKIPPED: this machine is too slow to fail over while the other region waits for the replica");
+            return Ok(());
+        }
+        drop(frozen);
+
+        let heir = &lab.regions[0].nodes[heir];
+        until("the replica is promoted", || Ok(heir.run::<()>(&["SET", "{b}promoted", "yes"]).ok()))?;
+        heir.until_result(&["EXISTS", &keys[0]], &0)?;
+        let kept: usize = redis::cmd("EXISTS").arg(&keys).query(&mut heir.connect()?)?;
+        ensure!(kept == 99, "the large region has {kept} of 99 keys");
         Ok(())
     });
 }

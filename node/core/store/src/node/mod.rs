@@ -516,7 +516,8 @@ impl Store {
         // A replica takes the frontier of its primary, which may know of a new region first.
         if !is_replica {
             self.settings.advance_frontier(frontier);
-            let confirmed = matrix.confirmed(self.origin(), owned.as_deref().unwrap_or(&SlotSet::all()));
+            let confirmed =
+                matrix.confirmed(self.origin(), owned.as_deref().unwrap_or(&SlotSet::all()), self.settings.frontier());
             self.settings.set_confirmed(confirmed.unwrap_or_default());
         }
         self.forget_incarnations(&seen, frontier);

@@ -18,6 +18,7 @@
 //! # What holds the frontier back
 //! - A speaker that never reported, and a slot without a speaker: nothing is known there. A report counts for the
 //!   speakers whose slots it covers.
+//! - A speaker's replica that lacks what the speaker reports: it may be promoted.
 //! - A silent origin, as long as regions disagree on it and their rows can be compared, which is the case between
 //!   regions of one node. A row that does not list the origin agrees as far as its base goes. The rows of several
 //!   primaries are about different slots and do not show in which of them the regions agree. There a silent origin does
@@ -96,11 +97,13 @@ struct Speaker {
     slots: Arc<SlotSet>,
     /// The latest report of what it has seen: the least over its slots.
     seen: Seen,
+    /// Its replicas may lack what it has seen after this time.
+    replicated: Time,
 }
 
 impl Speaker {
     fn new(birth: Time, claim: Claim) -> Self {
-        Self { birth, slots: claim.slots.clone(), claim, is_current: true, seen: Seen::new() }
+        Self { birth, slots: claim.slots.clone(), claim, is_current: true, seen: Seen::new(), replicated: Time::MAX }
     }
 }
 
@@ -197,6 +200,13 @@ impl Matrix {
             speaker.seen.clone_from(seen);
         } else if self.births.contains_key(&origin) {
             self.idle.insert(origin, seen.at(origin));
+        }
+    }
+
+    /// Records up to which time the replicas of a speaker have what it has reported.
+    pub fn report_replicated(&mut self, origin: Origin, time: Time) {
+        if let Some(speaker) = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin)) {
+            speaker.replicated = time;
         }
     }
 
@@ -481,16 +491,18 @@ impl Matrix {
                 frontier = Some(frontier.map_or(least, |frontier: Time| frontier.min(least)));
             }
         }
-        frontier.unwrap_or(Time::ZERO)
+        let speakers = self.regions.values().flat_map(BTreeMap::values);
+        let sharing = speakers.filter(|speaker| owned.is_none_or(|owned| speaker.slots.meets(owned)));
+        sharing.map(|speaker| speaker.replicated).fold(frontier.unwrap_or(Time::ZERO), Time::min)
     }
 
     /// Returns how far the other regions have seen `origin` in all of `slots`, without those that are far behind the
-    /// first. Returns `None` if that leaves out no region, or all.
-    pub(crate) fn confirmed(&self, origin: Origin, slots: &SlotSet) -> Option<Time> {
+    /// first. Returns `None` unless such a region, or a replica, holds the `frontier` back.
+    pub(crate) fn confirmed(&self, origin: Origin, slots: &SlotSet, frontier: Time) -> Option<Time> {
         let times = || self.seen_abroad(origin, slots).map(|(_, time)| time).filter(|time| *time < Time::MAX);
         let least = times().max()?.before(CONFIRMING_LAG_MAX);
         let near = || times().filter(|time| *time >= least);
-        near().min().filter(|_| near().count() < self.peers().count_ones() as usize)
+        near().min().filter(|_| frontier < least || near().count() < self.peers().count_ones() as usize)
     }
 
     /// Returns the other regions, and how far each is known to have seen `origin` in all of `slots`.

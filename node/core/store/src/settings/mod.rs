@@ -54,6 +54,8 @@ pub struct Settings {
     pub(crate) frontier: AtomicU64,
     /// How far the replicas of this node have followed; the frontier does not pass this time.
     frontier_limit: AtomicU64,
+    /// See [`copied_as_of`](Self::copied_as_of); in nanoseconds.
+    copied_as_of: AtomicU64,
     confirmed: AtomicU64,
     exchanged: AtomicU64,
     batch_stretch: AtomicU32,
@@ -117,6 +119,7 @@ impl Default for Settings {
             free_tombstone_bytes: AtomicUsize::new(0),
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
+            copied_as_of: AtomicU64::new(u64::MAX),
             confirmed: AtomicU64::new(0),
             exchanged: AtomicU64::new(0),
             batch_stretch: AtomicU32::new(1),

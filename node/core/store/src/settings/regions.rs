@@ -1,6 +1,6 @@
 //! The other regions, and how far all of them have come.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::Time;
 
@@ -71,8 +71,18 @@ impl Settings {
         self.frontier_limit.store(limit.ntp64(), Relaxed);
     }
 
-    /// Returns the time up to which the regions that are not away have confirmed the writes of this node; zero if none
-    /// is away. It only chooses the kind of a trace, and either kind is safe.
+    /// Returns a moment of monotonic time. The replicas that other regions wait for have all that this node had then.
+    pub fn copied_as_of(&self) -> Duration {
+        Duration::from_nanos(self.copied_as_of.load(Relaxed))
+    }
+
+    /// Sets that moment; the greatest if there is no such replica.
+    pub fn set_copied_as_of(&self, moment: Duration) {
+        self.copied_as_of.store(moment.as_nanos().try_into().unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Returns the time up to which the regions that are not away have confirmed the writes of this node; zero if the
+    /// frontier is about as far. It only chooses the kind of a trace, and either kind is safe.
     pub fn confirmed(&self) -> Time {
         Time::from_ntp64(self.confirmed.load(Relaxed))
     }
