@@ -267,8 +267,8 @@ pub struct History {
     pub has_older_peer: bool,
     /// Whether the budget for tombstones of some region is too small.
     pub forgets_early: bool,
-    /// The numbers of the keys in whose slots all keys may be in doubt: a node has gone back, or knows no traces.
-    pub forgotten: BTreeSet<u32>,
+    /// Whether a node has counted a doubt after a primary had failed. That excuses further counts, and no missing key.
+    pub has_failover_doubts: bool,
     /// When all faults and shortages were over and all regions had caught up, if that is known.
     pub recovered: Option<Duration>,
     /// Regions that were removed for a while. The others forgot stamps without waiting for them.
@@ -442,6 +442,11 @@ impl History {
     /// overtaken it, it counts as deleted at the return.
     pub fn was_in_flight_at_removal(&self, write: &Operation) -> bool {
         self.outsiders.contains(&write.region) && self.may_be_lost(write.region, write.called, write.returned)
+    }
+
+    /// Returns whether any key may be in doubt: memory is short, and a region knows no traces.
+    pub fn doubts_whole_slots(&self) -> bool {
+        self.has_older_peer && (self.forgets_early || !self.evicted.is_empty())
     }
 
     /// Returns whether a write of a [pattern](crate::key::Pattern) merges with those of all other regions.

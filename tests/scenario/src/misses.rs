@@ -118,7 +118,7 @@ impl<'a> Misses<'a> {
     /// Returns whether all regions may have dropped a key because one has forgotten what has become of it.
     pub fn may_be_in_doubt(&self, key: Key) -> bool {
         let Use { expires, is_deleted, .. } = self.of(key);
-        self.history.forgotten.contains(&key.number)
+        self.history.doubts_whole_slots()
             || self.history.forgets_early && (expires || is_deleted || self.may_be_evicted(key) || !key.is_everywhere())
     }
 

@@ -34,9 +34,9 @@ pub(super) fn write(run: &Run<'_>, file: &Path, verdict: &Verdict, replay: &str)
     fs::write(dir.join("verdict.txt"), format!("{verdict}\nreplay: {replay}\n"))?;
     let mut trace = BufWriter::new(File::create(dir.join("trace.jsonl"))?);
     let history = run.history.borrow();
-    let History { regions, judged, evicted, forgets_early, forgotten, losses, skews, .. } = &*history;
+    let History { regions, judged, evicted, forgets_early, losses, skews, .. } = &*history;
     let judge = json!({
-        "regions": regions, "judged": judged, "may_miss": evicted, "evicted": evicted, "forgets_early": forgets_early, "forgotten": forgotten,
+        "regions": regions, "judged": judged, "may_miss": evicted, "evicted": evicted, "forgets_early": forgets_early, "forgotten": [],
         "losses": losses, "skews": skews,
     });
     writeln!(trace, "{}", json!({ "run": judge, "seed": run.seed }))?;

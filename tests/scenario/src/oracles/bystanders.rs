@@ -87,16 +87,16 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_excuses_its_region_and_early_forgetting_its_slot() {
+    fn an_eviction_excuses_its_region_and_early_forgetting_only_beside_an_older_peer() {
         let mut scribe = gone(Prefix::Plain, [None, None]);
         scribe.history.evicted = vec![THERE];
         assert_eq!(scribe.complaints(judge), 1);
         scribe.history.evicted = vec![HERE];
         assert_eq!(scribe.complaints(judge), 0, "it may have been evicted before it was sent");
         scribe.history.evicted.clear();
-        scribe.history.forgotten.insert(scribe.key.number + 1);
+        (scribe.history.forgets_early, scribe.history.has_failover_doubts) = (true, true);
         assert_eq!(scribe.complaints(judge), 1);
-        scribe.history.forgotten.insert(scribe.key.number);
+        scribe.history.has_older_peer = true;
         assert_eq!(scribe.complaints(judge), 0);
     }
 

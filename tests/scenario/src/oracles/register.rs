@@ -97,12 +97,12 @@ mod tests {
     }
 
     #[test]
-    fn a_miss_is_excused_only_by_early_forgetting_in_the_same_slot() {
-        for (number, complaints) in [(OWN.number, 0), (OWN.number + 1, 1)] {
+    fn a_miss_is_excused_only_by_early_forgetting_beside_an_older_peer() {
+        for (has_older_peer, complaints) in [(true, 0), (false, 1)] {
             let mut scribe = scribe();
             scribe.set(HERE, 0..1, 1);
             scribe.read(HERE, 4..5, None);
-            scribe.history.forgotten.insert(number);
+            (scribe.history.forgets_early, scribe.history.has_older_peer) = (true, has_older_peer);
             assert_eq!(scribe.complaints(judge), complaints);
         }
     }

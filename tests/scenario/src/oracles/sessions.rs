@@ -32,8 +32,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         // Only its own region writes a string, so early forgetting concerns it there only after a loss in that region.
         let may_be_dropped = |former: &Operation, next: &Operation| {
             let has_lost = || history.losses.iter().any(|loss| loss.region == home && loss.from <= next.returned);
-            let may_doubt =
-                history.forgotten.contains(&key.number) || history.forgets_early && (key.is_typed || has_lost());
+            let may_doubt = history.doubts_whole_slots() || history.forgets_early && (key.is_typed || has_lost());
             // An extension succeeds for a collection that was written and evicted a moment ago.
             let span = if key.is_typed { CREATION_SPAN + history.apart() } else { Duration::ZERO };
             order.misses.is_at_risk(former.called.saturating_sub(span))

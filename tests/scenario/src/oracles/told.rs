@@ -22,7 +22,11 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
 /// seen a stamp can lead to that, and a region that was not linked has not seen it. So a region that joins may doubt
 /// what others had deleted or evicted before. The other oracles demand what was not deleted.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
-    if history.forgets_early || !history.forgotten.is_empty() || !history.outsiders.is_empty() {
+    if history.forgets_early
+        || history.has_failover_doubts
+        || history.doubts_whole_slots()
+        || !history.outsiders.is_empty()
+    {
         return Finding::default();
     }
     let violation = |(region, count): (&_, &u64)| Violation {
@@ -57,7 +61,7 @@ mod tests {
         let mut scribe = HistoryBuilder::default();
         scribe.history.refused_news.insert(HERE, 1);
         assert_eq!(scribe.complaints(judge_refusals), 1);
-        scribe.history.forgotten.insert(7);
+        scribe.history.forgets_early = true;
         assert_eq!(scribe.complaints(judge_refusals), 0);
     }
 }

@@ -6,7 +6,6 @@ use clock::{Origin, Stamp};
 use node_store::FeedItem;
 
 use super::{Load, Process, Region};
-use crate::names::{SLOTS, slot};
 
 /// What the processes of a region have counted.
 #[derive(Debug, Default)]
@@ -14,11 +13,8 @@ pub(crate) struct Reasons {
     pub(crate) evicted: u64,
     /// Values that were refused or dropped in doubt while the region was not behind.
     pub(crate) refused_news: u64,
-    /// The numbers of the slots in which they were.
-    pub(crate) doubted: BTreeSet<u32>,
-    /// The numbers of the slots in which a stamp may have been forgotten before this region had it, because only a
-    /// failed primary had it.
-    pub(crate) forgotten: BTreeSet<u32>,
+    /// Whether any was while the region was behind, or was a write that only a failed primary had.
+    pub(crate) has_failover_doubts: bool,
     /// Whether a primary has continued with less data than its predecessor had, and has not caught up yet.
     pub(crate) is_behind: bool,
 }
@@ -27,14 +23,12 @@ pub(crate) struct Reasons {
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     count: (u64, u64),
-    /// The numbers of their slots, since the region last looked at them.
-    slots: BTreeSet<u32>,
     /// Whether one of them was a write that a failed primary had not passed on.
     has_lost_write: bool,
 }
 
 impl Process {
-    /// Notes the slot of a change that has just arrived, if it made the store refuse or drop a value.
+    /// Notes a change that has just arrived, if it made the store refuse or drop a value.
     pub(super) fn note_doubts(&self, change: &[FeedItem<'_>], cut_short: &BTreeSet<Origin>) {
         let (counters, doubts) = (self.store.counters(), &mut *self.doubts.borrow_mut());
         let count = (counters.refused_news, counters.dropped_in_doubt);
@@ -45,7 +39,6 @@ impl Process {
             }
             let is_lost = |stamp: Stamp| cut_short.contains(&stamp.origin);
             doubts.has_lost_write |= before.0 != count.0 && change.iter().filter_map(FeedItem::stamp).any(is_lost);
-            doubts.slots.extend((0..SLOTS).filter(|of| change.iter().any(|item| item.slot() == Some(slot(*of)))));
         }
     }
 }
@@ -79,12 +72,11 @@ impl Region {
         let counters = process.store.counters();
         let more = counters.since(&process.counted);
         self.reasons.evicted += more.evicted;
-        let Doubts { slots: doubted, has_lost_write, .. } = process.doubts.get_mut();
-        if std::mem::take(has_lost_write) || self.reasons.is_behind {
-            self.reasons.forgotten.append(doubted);
+        let doubted = more.refused_news + more.dropped_in_doubt;
+        if std::mem::take(&mut process.doubts.get_mut().has_lost_write) || self.reasons.is_behind {
+            self.reasons.has_failover_doubts |= doubted > 0;
         } else {
-            self.reasons.refused_news += more.refused_news + more.dropped_in_doubt;
-            self.reasons.doubted.append(doubted);
+            self.reasons.refused_news += doubted;
         }
         process.counted = counters;
     }

@@ -1,9 +1,6 @@
 //! The end of a world: waits until it has settled, reads the final state, and judges everything.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use clock::{Stamp, Time};
 use scenario::{
@@ -17,7 +14,7 @@ use scenario::{
 
 use super::{NAMES, Pressure, World, faults::AHEAD_MAX};
 use crate::{
-    names::{SLOTS, slot, stored},
+    names::{slot, stored},
     region::{DRIFT_MAX, Process, Region},
 };
 
@@ -274,14 +271,6 @@ impl World {
         let victims = [(Pressure::EvictsSettled, Victims::Settled), (Pressure::EvictsExpiring, Victims::Expiring)];
         let victims = victims.into_iter().find(|(pressure, _)| has(*pressure)).map(|(_, victims)| victims);
         let has_outsider = self.has_outsider();
-        let reasons = || self.regions.iter().map(|region| &region.reasons);
-        let mut forgotten: BTreeSet<u32> = reasons().flat_map(|reasons| &reasons.forgotten).copied().collect();
-        if !forgotten.is_empty() {
-            forgotten.extend(reasons().flat_map(|reasons| &reasons.doubted));
-        }
-        if self.options.has_older_peer && (forgets_early || !evicted.is_empty()) {
-            forgotten.extend(0..SLOTS);
-        }
         History {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
@@ -290,7 +279,7 @@ impl World {
             has_full_region: self.regions.iter().any(Region::fills),
             has_older_peer: self.options.has_older_peer,
             forgets_early,
-            forgotten,
+            has_failover_doubts: self.regions.iter().any(|region| region.reasons.has_failover_doubts),
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
             absence: regions().last().zip(self.absence.clone()).map(|((place, _), time)| (place, time)),
             joined: regions().last().zip(self.joined).map(|((place, _), at)| (place, at)),
