@@ -110,6 +110,13 @@ pub const PREFETCHES_PER_HOLD: usize = 64;
 /// The size of entries and tables, in bytes, from which prefetching pays off: anything smaller is in the cache.
 pub const PREFETCH_FROM_BYTES: usize = 1024 * 1024;
 
+/// The same for the members of one collection.
+pub(crate) const PREFETCH_FROM_MEMBERS: usize = 16 * 1024;
+
+/// A small collection that shrinks keeps its block, while that wastes no more bytes than this. A counter gains and loses
+/// a few cells all the time. Policy: it moves to a smaller block.
+pub(crate) const COLLECTION_SLACK_BYTES: usize = 24;
+
 /// Entries that one sweep visits while it holds a stripe's lock. This bounds the delay of commands.
 pub const SWEEP_VISITS: usize = 128;
 

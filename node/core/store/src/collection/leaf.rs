@@ -286,6 +286,19 @@ impl<'a> Iterator for Packing<'a> {
     }
 }
 
+impl Unpacking<'_> {
+    /// Passes over the next members that were changed before a time, and decodes only their stamps. Returns how many.
+    #[inline]
+    pub(super) fn skip_before(&mut self, time: Time) -> usize {
+        let (mut ahead, mut count) = (self.packing.clone(), 0);
+        let is_older = |packed: Packed<'_>| decode_stamp(packed.stamp, self.base).is_some_and(|it| it.time < time);
+        while self.lifted.is_none_or(|lifted| lifted.time < time) && ahead.next().is_some_and(is_older) {
+            (self.packing.rest, count) = (ahead.rest, count + 1);
+        }
+        count
+    }
+}
+
 impl<'a> Iterator for Unpacking<'a> {
     type Item = Member<'a>;
 

@@ -154,6 +154,29 @@ impl<'a> Marked<'a> {
         (low, Err(offset))
     }
 
+    /// Begins to load the members, unless they are large.
+    #[inline]
+    pub(super) fn prefetch_leaf(self) {
+        self.leaf.0.iter().step_by(LINE).take(MARKS / 2).for_each(prefetch);
+    }
+
+    /// Begins to load the marks.
+    #[inline]
+    pub(super) fn prefetch_marks(self) {
+        if let Some(marks) = self.marks {
+            prefetch(&marks.prints);
+            marks.offsets.iter().step_by(LINE / size_of::<u16>()).for_each(prefetch);
+        }
+    }
+
+    /// Begins to load the member that most likely has this hash, and the base of its stamp.
+    #[inline]
+    pub(super) fn prefetch_member(self, hash: u64) {
+        let offset = self.marks.and_then(|it| it.offsets.get(it.with_print(print_of(hash)).trailing_zeros() as usize));
+        let member = offset.map_or(self.leaf.0.last(), |offset| self.leaf.0.get(usize::from(*offset)));
+        self.leaf.0.first().into_iter().chain(member).for_each(prefetch);
+    }
+
     /// Returns the number of live members before the one with this index.
     #[inline]
     pub(super) fn live_before(self, index: usize) -> usize {

@@ -470,11 +470,17 @@ impl Cut<'_> {
             return Taken { leaf: if all > 0 { leaf.into() } else { Cow::default() }, live, all, next: None };
         }
         let (mut leaf, mut taken, mut looks) = (Vec::with_capacity(USUAL_BYTES), Taken::default(), 0);
-        let take = |members: Unpacking<'_>| {
-            let is_wanted = |member: &Member<'_>| (looks += 1, wanted.has_any(*member)).1;
-            for member in members.filter(is_wanted).filter(|member| self.is_whole || !self.is_fragment(head, *member)) {
-                leaf::append(&mut leaf, &member);
-                (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
+        let take = |mut members: Unpacking<'_>| {
+            loop {
+                if let Wanted::Recent { from, .. } = wanted {
+                    looks += members.skip_before(*from);
+                }
+                let Some(member) = members.next() else { break };
+                looks += 1;
+                if wanted.has_any(member) && (self.is_whole || !self.is_fragment(head, member)) {
+                    leaf::append(&mut leaf, &member);
+                    (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
+                }
             }
             taken.all < PIECE_MEMBERS && leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
         };

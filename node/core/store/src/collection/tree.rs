@@ -466,11 +466,14 @@ impl<'a> Branching<'a> {
             Self::Leaf(page) => return if visit(page.leaf) { Ok(()) } else { Err(None) },
             Self::Branch(children) => children,
         };
-        for index in child_of(children, from)..children.len() {
-            if enters(&children[index].summary) {
-                let next = || children.get(index + 1).map(|next| &next.first);
-                children[index].read().walk_below(from, enters, visit).map_err(|below| below.or_else(next))?;
+        let mut entered =
+            (child_of(children, from)..children.len()).filter(|it| enters(&children[*it].summary)).peekable();
+        while let Some(index) = entered.next() {
+            if let Some(Self::Leaf(later)) = entered.peek().map(|later| children[*later].read()) {
+                later.prefetch_leaf();
             }
+            let next = || children.get(index + 1).map(|next| &next.first);
+            children[index].read().walk_below(from, enters, visit).map_err(|below| below.or_else(next))?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::{
     tally::Tally,
     tree::{Branching, Summary},
 };
-use crate::records::Expiry;
+use crate::{limits::PREFETCH_FROM_MEMBERS, records::Expiry};
 
 /// The name and the value of a member. In a list, the name is left out where possible: see [`View::element_at`].
 pub type Pair<'a> = (&'a [u8], &'a [u8]);
@@ -322,6 +322,17 @@ impl<'a> View<'a> {
             }
         };
         Some((leaf, found.ok()?))
+    }
+
+    /// Begins to load the members with the names of those in a piece. Each would wait for memory twice.
+    #[inline]
+    pub(super) fn prefetch(&self, sent: Leaf<'_>) {
+        let is_worth = |_: &_| self.shape.order() == Order::Hashed && self.live >= PREFETCH_FROM_MEMBERS;
+        let Some(large) = self.large.filter(is_worth) else { return };
+        let spots = sent.packed().map(|packed| Order::Hashed.spot(packed.name, &[]));
+        let pages = spots.map(|spot| (large.named.read().page_of(spot), spot.number));
+        let pages: Vec<_> = pages.inspect(|(page, _)| page.prefetch_marks()).collect();
+        pages.into_iter().for_each(|(page, hash)| page.prefetch_member(hash));
     }
 
     /// Returns the tree that finds names.

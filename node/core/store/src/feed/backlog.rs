@@ -1,32 +1,9 @@
 //! What a feed has not sent yet: how much it is, and whether there is news to wake up for.
 
-use std::iter::successors;
-
-use node_protocol::limits::PREFETCHED_KEYS;
-use smallvec::SmallVec;
-
 use super::{Feed, Scope, lane::Lane};
-use crate::{
-    atomics::Relaxed,
-    limits::STRIPES_MAX,
-    memory::{Item, LogPosition},
-    node::Store,
-    records::Address,
-};
+use crate::{atomics::Relaxed, memory::LogPosition, node::Store};
 
 impl Feed {
-    /// Begins to load the entries that the next items of these stripes name. A busy feed finds few in each stripe.
-    pub(super) fn prefetch(&self, store: &Store, stripes: u64) {
-        let mut keys = SmallVec::<[Address; STRIPES_MAX]>::new();
-        for (index, lane) in self.lanes.iter().enumerate().filter(|(index, _)| stripes >> index & 1 == 1) {
-            let stripe = store.lock(index);
-            let items = successors(Some(lane.position), |position| Some(position.next()));
-            let items = items.map_while(|position| stripe.log.item(position)).take(PREFETCHED_KEYS);
-            keys.extend(items.filter(|item| self.scope.contains(item.stamp().origin)).filter_map(Item::address));
-        }
-        keys.chunks(PREFETCHED_KEYS).filter(|keys| store.gains_by_prefetch(keys)).for_each(|keys| store.prefetch(keys));
-    }
-
     /// Returns the stripes that have no record to send, with one bit for each. It locks none.
     pub(super) fn quiet_stripes(&self, store: &Store) -> u64 {
         self.lanes.iter().zip(&store.appended).rfold(0, |quiet, (lane, appended)| {

@@ -39,6 +39,7 @@
 //! watermarks says how far everything was sent, and for which slots
 //! rounds     makes watermarks for a link that never sends everything
 //! backlog    says what is left to send
+//! prefetch   loads the entries that are sent next
 //! ```
 
 mod answers;
@@ -53,6 +54,7 @@ mod older;
 mod owned;
 mod pieces;
 mod poll;
+mod prefetch;
 mod rounds;
 mod scan;
 mod sections;

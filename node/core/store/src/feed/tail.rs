@@ -20,7 +20,7 @@ use std::{
 };
 
 use clock::{Stamp, Time};
-use node_protocol::slot::Slot;
+use node_protocol::{limits::PREFETCHED_KEYS, slot::Slot};
 
 use super::{
     FeedItem, Scope,
@@ -71,9 +71,16 @@ impl Lane {
         }
         let has_third = context.other_region().is_some() && stripe.settings.peers().count_ones() > 1;
         let mut hold = Hold { stripe, context, seen, overlap: self.overlap, has_third, emit, looks: 0, bytes: 0 };
-        let mut change_end = self.position;
+        let (start, has_backlog, mut change_end) = (self.position, self.has_backlog(stripe), self.position);
         while let Some(item) = stripe.log.item(self.position).filter(|_| hold.has_room(self.position < change_end)) {
             let position = self.position;
+            // The items of a hot key are mostly sent ahead.
+            if has_backlog
+                && position.distance(start).is_multiple_of(PREFETCHED_KEYS as u64)
+                && !item.slot().is_some_and(|slot| self.is_covered(slot, position))
+            {
+                self.prefetch(stripe, context.scope);
+            }
             (self.position, hold.looks) = (position.next(), hold.looks + 1);
             let Some(slot) = item.slot().filter(|slot| context.wants(*slot)) else { continue };
             if let Subject::Reset(_) = item.subject() {

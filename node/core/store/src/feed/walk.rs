@@ -140,9 +140,7 @@ impl Feed {
         locking: Locking,
         emit: &mut Emit<'_>,
     ) -> bool {
-        if walk == Walk::Records {
-            self.prefetch(store, visited);
-        }
+        self.prefetch(store, if walk == Walk::Records { visited } else { visited & !self.quiet_stripes(store) });
         let context = pass.context(&self.relayed, self.slots.as_deref(), &self.covers);
         let (mut idle, mut is_level, mut looks, mut claims) = (0, walk == Walk::Records, 0, Claims::new());
         let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));

@@ -56,6 +56,7 @@ impl Collection {
                 staged.visit(|member| self.merge_member(piece, member, terms, facts, merged));
             }
             staged => {
+                self.members.view().prefetch(piece.leaf);
                 piece.leaf.members().for_each(|member| self.merge_member(piece, member, terms, facts, merged));
                 staged.into_iter().for_each(|staged| self.graft(staged, piece.leaf, merged));
             }

@@ -9,6 +9,7 @@ use super::{
     NARROW_KEY_BITS, PARTIAL, STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, header_size, is_near, kind_bits,
 };
 use crate::{
+    limits::COLLECTION_SLACK_BYTES,
     memory::heap::{Handle, Heap, HeapFull, SMALL_MAX},
     records::{Change, Expiry, Fill, Kind, Part, Record, State, Terms},
 };
@@ -88,7 +89,12 @@ pub(crate) fn store_collection(
 ) -> Result<Handle, HeapFull> {
     let mut layout = Layout::of(record, None);
     layout.flags = layout.flags & !KIND_MASK | kind_bits(kind) | COLLECTION;
+    let sizes = layout.size..=layout.size + COLLECTION_SLACK_BYTES;
     match former {
+        Some(former) if kind == Kind::Value && !former.is_large() && sizes.contains(&heap.block_size(former)) => {
+            layout.write(heap.bytes_mut(former), record, access);
+            Ok(former)
+        }
         Some(former) => put(heap, former, &layout, record, access),
         None => layout.store(heap, record, access),
     }
