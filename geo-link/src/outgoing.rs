@@ -235,7 +235,7 @@ impl<C> Source for Link<'_, C> {
     }
 
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
-        let relayed = feed.relayed().clone();
+        let relayed = feed.relayed();
         let waiting = self.peer.departures(|departures| departures.waiting());
         fill(feed, sender, &self.region.store, now);
         let (count, bytes) = self.peer.departures(|departures| departures.send(waiting, sender, now));
@@ -243,7 +243,7 @@ impl<C> Source for Link<'_, C> {
             self.peer.metrics.out.sent_messages.increment(count as u64);
             self.peer.metrics.out.bytes.count(bytes, bytes);
         }
-        if *feed.relayed() != relayed {
+        if feed.relayed() != relayed {
             let regions: Vec<_> = feed.relayed().iter().map(|region| region.number()).collect();
             tracing::info!(parent: &self.span, ?regions, "relaying the writes of regions that do not reach the peer");
         }

@@ -29,6 +29,8 @@ pub(crate) struct Journal {
     pub(crate) watch: Option<Watch>,
     /// The incarnations that ended with writes that a successor did not have.
     pub(crate) cut_short: RefCell<BTreeSet<Origin>>,
+    /// Whether no region waits for the replicas of another. Few worlds are long enough to end that wait by themselves.
+    pub(crate) skips_replicas: bool,
 }
 
 impl Journal {
@@ -45,6 +47,7 @@ impl Journal {
             collections: RefCell::default(),
             watch,
             cut_short: RefCell::default(),
+            skips_replicas: false,
         }
     }
 }

@@ -223,6 +223,9 @@ impl Process {
     /// Does periodic work: updates what may be forgotten, and forgets it.
     pub(crate) fn keep_house(&mut self, now: Now) {
         self.followers.hold_frontier(self.store.settings(), now.monotonic);
+        if matches!(&self.load, Load::Mixed { journal, .. } if journal.skips_replicas) {
+            self.store.settings().set_copied_as_of(Duration::MAX);
+        }
         self.store.advance_frontier(now);
         if self.broken == Some(Broken::FrontierRunsAhead) && self.progress.serving().is_some() {
             self.store.settings().set_frontier(now.wall);

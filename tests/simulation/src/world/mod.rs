@@ -268,7 +268,10 @@ impl World {
         let mut load = draw_load(&mut random, &options);
         // The invariants do not follow flushes into the databases of bursts.
         load.mix.flushall = if options.is_strained || options.has_homes { 0 } else { load.mix.flushall };
-        let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
+        // A stale successor would take evictions for deletes.
+        let skips_replicas = options.seed % 17 < 8 && !(pressed.0 < count.into() && pressed.1.evicts());
+        let journal =
+            Rc::new(Journal { skips_replicas, ..Journal::new(load, count, options.watched.and_then(Watch::new)) });
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped || options.has_homes;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let plan = if options.restarts_alone() { Plan::Joins } else { plan };

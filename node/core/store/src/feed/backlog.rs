@@ -55,7 +55,7 @@ impl Feed {
     /// Returns whether only the writes of this region are news. Late records of origins that have ended are rare, and
     /// go with the next heartbeat.
     fn carries_only_own(&self, store: &Store) -> bool {
-        self.scope == Scope::Region(store.origin().region()) && self.relayed.is_empty()
+        self.scope == Scope::Region(store.origin().region()) && self.relay.carried() == 0
     }
 
     /// Requests a [wake-up](Store::on_append) by the next news. Returns whether there is some already.

@@ -1,17 +1,14 @@
 //! The context of one poll of a feed: which records and watermarks the consumer is sent.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cell::RefCell, collections::BTreeMap};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
-use super::{Scope, Vocabulary, pieces::Jobs, watermarks::Cover};
+use super::{Scope, Vocabulary, pieces::Jobs, relay::Relay, watermarks::Cover};
 use crate::{
     progress::{Matrix, Seen, SeenTable},
-    records::Flush,
+    records::{Flush, bit},
     stripe::Stripe,
 };
 
@@ -26,7 +23,7 @@ pub(super) fn is_stamped_by(consumer: Origin, origin: Origin) -> bool {
 pub(super) struct Context<'a> {
     pub(super) matrix: &'a Matrix,
     pub(super) scope: Scope,
-    pub(super) relayed: &'a BTreeSet<RegionId>,
+    pub(super) relay: &'a Relay,
     pub(super) slots: Option<&'a SlotSet>,
     pub(super) covers: &'a BTreeMap<Origin, Cover>,
     pub(super) own: RegionId,
@@ -81,7 +78,7 @@ impl Context<'_> {
 
     #[inline(always)]
     pub(super) fn is_in_scope(&self, origin: Origin) -> bool {
-        self.scope.contains(origin) || !self.relayed.is_empty() && self.relayed.contains(&origin.region())
+        self.scope.contains(origin) || self.relay.carried() & bit(origin.region()) != 0
     }
 
     /// Returns whether the consumer is told that this node has dropped a write of `origin` to a collection. The ended
@@ -95,7 +92,7 @@ impl Context<'_> {
     /// Returns whether the feed reports how far others were seen. Such a feed must also report what this node has
     /// dropped because others had dropped it.
     pub(super) fn reports_others(&self) -> bool {
-        self.scope == Scope::Everything || !self.relayed.is_empty()
+        self.scope == Scope::Everything || self.relay.carried() != 0
     }
 
     /// Returns whether `origin` has ended in a slot, or everywhere, and the consumer is not that origin.

@@ -91,6 +91,7 @@ impl Lane {
         if self.is_drained(stripe) {
             return 0;
         }
+        let emit = &mut |item: &FeedItem<'_>| context.relay.emit(item, seen, emit);
         self.tell_flushes(stripe, context, seen, emit);
         let read = if claims.is_empty() { self.tail(stripe, context, seen, emit) } else { 0 };
         let looks = read
@@ -254,6 +255,23 @@ impl Lane {
             for slots in self.wanted(stripe.slots()) {
                 for (slots, since) in seen.runs_in(&slots, origin).filter(|(_, since)| *since < lost) {
                     slots.iter().filter(|slot| stripe.has_newer(*slot, since)).for_each(|slot| self.queue(slot));
+                }
+            }
+        }
+    }
+
+    /// Queues whole scans where the consumer has just reported less of its own region's `speaker` than all regions had
+    /// seen. It is then a stale successor, whether its claim has arrived here or not.
+    ///
+    /// Finality: a primary deletes a key, this node forgets that, and a replica without the delete is promoted. After
+    /// one watermark of this node, the replica would count all writes of its predecessor as arrived.
+    pub(super) fn queue_stale(&mut self, stripe: &Stripe, (speaker, slots): (Origin, &SlotSet), seen: &SeenTable) {
+        let stale = Time::ZERO.next()..stripe.settings.frontier();
+        for slots in self.wanted_of(slots, stripe.slots()) {
+            for (slots, since) in seen.runs_in(&slots, speaker).filter(|(_, since)| stale.contains(since)) {
+                for slot in slots.iter().filter(|slot| stripe.has_newer(*slot, since)) {
+                    self.reset.insert(slot);
+                    self.queue(slot);
                 }
             }
         }

@@ -38,6 +38,7 @@
 //! spans      keeps a change of several slots in one poll
 //! watermarks says how far everything was sent, and for which slots
 //! rounds     makes watermarks for a link that never sends everything
+//! relay      carries the writes of regions that the consumer does not hear
 //! backlog    says what is left to send
 //! prefetch   loads the entries that are sent next
 //! ```
@@ -55,6 +56,7 @@ mod owned;
 mod pieces;
 mod poll;
 mod prefetch;
+mod relay;
 mod rounds;
 mod scan;
 mod sections;
@@ -66,16 +68,12 @@ mod vocabulary;
 mod walk;
 mod watermarks;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clock::{Incarnation, Origin, RegionId, Time};
 use node_protocol::slot::SlotSet;
 
-use self::{lane::Lane, spans::Spans, watermarks::Cover};
+use self::{lane::Lane, relay::Relay, spans::Spans, watermarks::Cover};
 pub use self::{
     older::Vocabulary,
     owned::OwnedItem,
@@ -130,8 +128,7 @@ pub struct Feed {
     prefixes: u64,
     /// The owed slots that the consumer was told.
     owed: Arc<SlotSet>,
-    /// Regions that the consumer cannot hear itself.
-    relayed: BTreeSet<RegionId>,
+    relay: Relay,
     /// What the consumer had seen at the start, and what it was sent since.
     seen: SeenTable,
     /// For each origin, the slots in which it has ended and all its records here were queued.
@@ -179,11 +176,6 @@ impl Feed {
         self.sections = writer;
     }
 
-    /// Returns the regions that are carried because the consumer cannot hear them itself.
-    pub const fn relayed(&self) -> &BTreeSet<RegionId> {
-        &self.relayed
-    }
-
     /// Returns whether this node has come to own slots that the feed is not about.
     pub fn lacks_slots(&self, store: &Store) -> bool {
         let (Some(slots), Some(owned)) = (&self.slots, store.owned()) else { return false };
@@ -200,7 +192,7 @@ impl Feed {
             vocabulary: Vocabulary::All,
             prefixes: 0,
             owed: Arc::default(),
-            relayed: BTreeSet::new(),
+            relay: Relay::default(),
             seen,
             ended: BTreeMap::new(),
             ended_as_of: None,

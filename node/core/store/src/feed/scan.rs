@@ -122,6 +122,9 @@ impl Lane {
             // The floor rose past the consumer during the scan.
             scan = Scan::new(scan.slot, true, stripe, context, seen);
         }
+        if !context.is_blank(&scan.since) {
+            context.relay.decline(context.relay.forgotten_gaps(stripe, scan.slot, &scan.since));
+        }
         let mut looks = 0;
         // A region that has joined since then has brought older removals, which may be forgotten by now.
         let has_all = stripe.knowledge.has_welcomed_before(self.caught_up);
@@ -140,7 +143,10 @@ impl Lane {
             self.scan = Some(scan);
             return looks;
         }
-        let Scan { slot, whole, seen: claimed, held_back, .. } = scan;
+        let Scan { slot, whole, seen: mut claimed, mut held_back, .. } = scan;
+        if let declined @ 1.. = context.relay.declined() {
+            (claimed, held_back) = (context.relay.limit(&claimed, &seen.of(slot)), held_back | declined);
+        }
         self.reset.remove(&slot);
         self.held_back.remove(&slot);
         self.held_back.extend((held_back != 0).then_some((slot, held_back)));
@@ -263,6 +269,8 @@ impl Scan {
         };
         let (mut has_vouched, claimed, held_back) = (false, &mut self.seen, &mut self.held_back);
         let mut send = |entry: Entry<'_>, emit: &mut E| {
+            let is_news = |write: Stamp| write.time > since.at(write.origin) && !context.is_blank(since);
+            context.relay.decline(context.relay.gaps_in(stripe, slot, entry, is_news));
             let is_first = !has_vouched && is_wanted(entry);
             has_vouched |= is_first;
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };

@@ -112,8 +112,8 @@ impl Feed {
 impl Spread<'_> {
     /// Visits a lane until it is drained or has reached a limit. Returns the bytes that were taken.
     fn fill(&self, lane: &mut Lane, section: &mut Section, emit: &mut Emit<'_>) -> usize {
-        let Self { pass, feed: Feed { seen, told, relayed, slots, covers, .. }, .. } = self;
-        let (context, mut stripe) = (pass.context(relayed, slots.as_deref(), covers), pass.store.lock(section.lane));
+        let Self { pass, feed: Feed { seen, told, relay, slots, covers, .. }, .. } = self;
+        let (context, mut stripe) = (pass.context(relay, slots.as_deref(), covers), pass.store.lock(section.lane));
         let (mut bytes, mut looks) = (0, 0);
         section.has_begun = true;
         while !pass.has_moved() {

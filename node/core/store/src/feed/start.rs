@@ -7,12 +7,9 @@
 //! seen everything that this node has heard there of other origins. Skipping is never a risk: a clone queues everything
 //! that a resumed feed would, and more.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use clock::{Incarnation, Origin, RegionId, Time};
+use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
 
 use super::{Feed, Scope, context::is_stamped_by, lane::Lane, spans::Spans};
@@ -32,6 +29,8 @@ impl Feed {
             feed.slots.clone_from(&feed.owned);
             feed.owned.iter().for_each(|slots| store.note_fed(consumer.region(), slots));
         }
+        let matrix = store.matrix();
+        let speakers = || matrix.speakers(consumer.region()).filter(|(it, _)| it.region() != own && *it != consumer);
         for index in 0..store.stripes() {
             let mut stripe = store.lock(index);
             stripe.log.note_reader();
@@ -40,6 +39,7 @@ impl Feed {
             if scope == Scope::Everything {
                 lane.queue_under_floor(&stripe, |_| true, &feed.seen);
             }
+            speakers().for_each(|speaker| lane.queue_stale(&stripe, speaker, &feed.seen));
             feed.lanes.push(lane);
         }
         feed.queue_orphans(store);
@@ -57,31 +57,6 @@ impl Feed {
             lane.queue_heard(&store.lock(index), |origin| origin.region() != own, &feed.seen);
         }
         feed
-    }
-
-    /// Sets the regions whose records are carried because the consumer cannot hear them itself. Records that the
-    /// consumer lacks are sent, from the log if it still holds them.
-    ///
-    /// Returns whether the feed can do so. A feed that was polled accepts no further region, since its information
-    /// about what the consumer has seen of that region is as old as the feed. The caller then has to create a new feed.
-    pub fn relay(&mut self, store: &Store, regions: &BTreeSet<RegionId>) -> bool {
-        if self.relayed == *regions {
-            return true;
-        }
-        if self.has_begun && !regions.is_subset(&self.relayed) {
-            return false;
-        }
-        let is_new = |origin: Origin| regions.contains(&origin.region());
-        for (index, lane) in self.lanes.iter_mut().enumerate().filter(|_| !self.has_begun) {
-            let stripe = store.lock(index);
-            lane.queue_lost(&stripe, is_new, &self.seen);
-            lane.queue_under_floor(&stripe, is_new, &self.seen);
-        }
-        self.relayed.clone_from(regions);
-        self.covers.clear();
-        self.followed = None;
-        self.forget_minima();
-        true
     }
 
     /// Sends these slots whole and then every change to them, whichever origin stamps it: for a consumer that the slots

@@ -198,13 +198,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         is_current
     }
 
-    /// Returns whether a stamp asks for a whole copy of a collection that is safe only with more of its slot.
+    /// Returns whether a stamp asks for a whole copy of a collection that is safe only with more of its slot, or the
+    /// collection has a gap for which a scan will [decline](super::relay) a region.
     #[inline(always)]
     fn needs_slot(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
         let Some(stored) = self.has_third.then(|| self.stripe.stored(entry)).flatten() else { return false };
         let traces = self.stripe.knowledge.traces(slot);
         traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp))
             || stored.is_resent() && self.would_divide(slot, entry.key(), &stored.head(), stamp)
+            || self.context.relay.gaps_in(self.stripe, slot, entry, |it| it.time > self.seen.at(slot, it.origin)) != 0
     }
 
     /// Returns whether a collection that is sent again may bring a part of a third region's change.

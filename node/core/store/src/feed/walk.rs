@@ -3,14 +3,14 @@
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use clock::{Now, Origin, RegionId, Time};
+use clock::{Now, Origin, Time};
 use node_protocol::slot::SlotSet;
 
-use super::{Emit, Feed, FeedItem, Scope, Vocabulary, context::Context, lane::Claims, watermarks::Cover};
+use super::{Emit, Feed, FeedItem, Scope, Vocabulary, context::Context, lane::Claims, relay::Relay, watermarks::Cover};
 use crate::{
     limits::FEED_LOOKS_PER_POLL,
     node::{HeldStripes, Store},
@@ -70,14 +70,14 @@ impl Pass<'_> {
     /// Returns the context for one thread, with these fields of the feed.
     pub(super) fn context<'c>(
         &'c self,
-        relayed: &'c BTreeSet<RegionId>,
+        relay: &'c Relay,
         slots: Option<&'c SlotSet>,
         covers: &'c BTreeMap<Origin, Cover>,
     ) -> Context<'c> {
         let &Self { scope, consumer, vocabulary, now, promise_limit, .. } = self;
         let (matrix, own) = (&*self.matrix, self.store.origin().region());
         let (begun, piece) = (RefCell::default(), RefCell::default());
-        Context { matrix, scope, relayed, slots, covers, own, consumer, vocabulary, now, promise_limit, begun, piece }
+        Context { matrix, scope, relay, slots, covers, own, consumer, vocabulary, now, promise_limit, begun, piece }
     }
 }
 
@@ -141,7 +141,7 @@ impl Feed {
         emit: &mut Emit<'_>,
     ) -> bool {
         self.prefetch(store, if walk == Walk::Records { visited } else { visited & !self.quiet_stripes(store) });
-        let context = pass.context(&self.relayed, self.slots.as_deref(), &self.covers);
+        let context = pass.context(&self.relay, self.slots.as_deref(), &self.covers);
         let (mut idle, mut is_level, mut looks, mut claims) = (0, walk == Walk::Records, 0, Claims::new());
         let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));
         while idle < self.lanes.len() {

@@ -16,6 +16,7 @@ use super::{Feed, FeedItem, Scope, context::is_stamped_by};
 use crate::{
     node::{Store, same},
     progress::{Matrix, Seen},
+    records::bit,
 };
 
 /// The slots that statements about an origin concern.
@@ -50,8 +51,10 @@ impl Feed {
         // This also holds if the node owns no slot: it tells the consumer that it has everything.
         let least = self.least_watermark(store, now).filter(|_| self.scope.claims(own));
         least.into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
-        let consumer = self.consumer;
-        let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(consumer, *origin) && *time < Time::MAX;
+        let (consumer, declined) = (self.consumer, self.relay.declined());
+        let is_said = |(origin, time): &(Origin, Time)| {
+            !is_stamped_by(consumer, *origin) && *time < Time::MAX && declined & bit(origin.region()) == 0
+        };
         self.told = self.told.with(|origin, time| settled.listed(origin).map(|_| time));
         for (origin, time) in settled.iter().filter(is_said) {
             if origin == own || time > self.told.at(origin) {
@@ -128,7 +131,7 @@ impl Feed {
         let told_of = matrix.live_origins().chain(relayed).chain([rest]).filter(|origin| match self.scope {
             _ if *origin == own => about.is_some(),
             Scope::Everything => true,
-            Scope::Region(_) => *origin != rest && self.relayed.contains(&origin.region()),
+            Scope::Region(_) => *origin != rest && self.relay.carried() & bit(origin.region()) != 0,
         });
         let mut has_changed = false;
         for origin in told_of {

@@ -63,6 +63,11 @@ impl Stripe {
         self.collections.bytes < before
     }
 
+    /// Returns whether this stripe has evicted, or has copied traces that may stand for evictions.
+    pub(crate) fn may_have_evicted(&self) -> bool {
+        self.counters.evicted > 0 || self.settings.may_have_copied_evictions()
+    }
+
     /// Returns whether other regions would lose a collection if it were evicted here now.
     fn is_needed_elsewhere(&self, at: Address, handle: Handle) -> bool {
         let held = Entry::at(&self.heap, handle);

@@ -3,7 +3,10 @@
 use node_store::{EvictionPolicy, Store};
 
 use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle};
-use crate::support::nodes::{settle_and_ask, transact};
+use crate::support::{
+    at_ms,
+    nodes::{settle_and_ask, transact},
+};
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
@@ -186,9 +189,11 @@ fn change_that_has_overtaken_its_creation_is_not_forgotten_for_lack_of_room() {
     assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["a", "b"]; 3]);
 }
 
-#[test]
-fn relay_that_evicts_a_set_passes_on_the_large_changes_of_both_sides() {
-    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+/// Returns three regions that share a set. The first and the last have each added 200 members, and sent those only to
+/// the second. That one has evicted the set, with this budget for tombstones.
+fn evicting_relay(budget: usize) -> [Store; 3] {
+    let regions = [1, 2, 3].map(|id| node(id, 3, 100));
+    let [us, eu, asia] = &regions;
     run(us, "SADD {t}k old", 1);
     settle(&[us, eu, asia], 2);
     for (writer, name) in [(us, "u"), (asia, "a")] {
@@ -196,8 +201,35 @@ fn relay_that_evicts_a_set_passes_on_the_large_changes_of_both_sides() {
         run(writer, &format!("SADD {{t}}k {}", names.join(" ")), 10);
         Link::new(writer, eu, 11).flow(11);
     }
+    eu.settings().set_tombstone_budget(budget);
     evict(eu, "{t}k", 12);
+    eu.settings().set_tombstone_budget(usize::MAX);
+    regions
+}
+
+#[test]
+fn relay_that_evicts_a_set_passes_on_the_large_changes_of_both_sides() {
+    let [us, eu, asia] = &evicting_relay(1 << 20);
     relay(eu, us, asia, 13).flow(13);
     relay(eu, asia, us, 13).flow(13);
     assert_eq!([us, asia].map(|store| run(store, "SCARD {t}k", 13)), [[":401"]; 2]);
+}
+
+#[test]
+fn relay_that_has_lost_changes_leaves_them_to_their_writers() {
+    // A marker is left, or only a trace.
+    for (budget, traced) in [(1_000, 0), (0, 1)] {
+        let [us, eu, asia] = &evicting_relay(budget);
+        assert_eq!(eu.counters().forgotten_early, traced);
+        let mut links = [relay(eu, us, asia, 13), relay(eu, asia, us, 13)];
+        links.iter_mut().for_each(|link| link.flow(13));
+        run(eu, "SADD {t}k own", 14);
+        links.iter_mut().for_each(|link| link.flow(15));
+        assert_eq!([us, asia].map(|store| run(store, "SCARD {t}k", 15)), [[":202"]; 2], "budget {budget}");
+        let seen = us.seen_minima(at_ms(15));
+        assert_eq!([asia, eu].map(|of| seen.at(of.origin()) > at_ms(9).wall), [false, true]);
+        [(us, asia), (asia, us)].into_iter().for_each(|(from, to)| Link::new(from, to, 20).flow(20));
+        let ms = settle_and_ask(&[us, eu, asia], 21);
+        assert_eq!([us, asia].map(|store| run(store, "SCARD {t}k", ms)), [[":402"]; 2], "budget {budget}");
+    }
 }

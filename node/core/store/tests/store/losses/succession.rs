@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clock::Time;
 use node_protocol::slot::{Slot, SlotRange};
-use node_store::Store;
+use node_store::{Feed, Intake, Scope, Store};
 
-use super::{Link, copies::move_slot, node, replica_of, run, send_all, settle};
-use crate::support::{at_ms, origin, write};
+use super::{Link, copies::move_slot, members, node, replica_of, run, send_all, settle};
+use crate::support::{at_ms, nodes::replica_among, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
 
@@ -79,4 +79,20 @@ fn primaries_that_come_and_go_during_a_cut_cause_no_full_copy() {
     link.flow(300);
     assert_eq!(["GET {t}1", "GET {t}2", "GET {t}3"].map(|line| run(eu, line, 300)), [["new"], ["new"], ["old"]]);
     assert_eq!(link.values, 2);
+}
+
+#[test]
+fn stale_successor_gets_the_deletes_of_its_predecessor_before_its_claim_is_known() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let heir = &replica_among(us, 2);
+    ["MSET {t}kept v {t}deleted v", "SADD {t}k a b"].iter().for_each(|line| _ = run(us, line, 1));
+    settle(&[us, eu], 2);
+    Link::new(us, heir, 4).flow(4);
+    ["DEL {t}deleted", "SREM {t}k b"].iter().for_each(|line| _ = run(us, line, 10));
+    settle(&[us, eu], 20_000);
+    heir.begin_incarnation(origin(1, 1), at_ms(25_000).wall, at_ms(25_000).wall);
+    let feed = Feed::resume(eu, Scope::Region(region(2)), heir.origin(), heir.seen_table(at_ms(25_001)));
+    Link { from: eu, to: heir, feed, intake: Intake::of_region(None).sent_by(region(2)), values: 0 }.flow(25_001);
+    assert_eq!(run(heir, "MGET {t}kept {t}deleted", 25_001), ["v"]);
+    assert_eq!(members(heir, 25_001), ["a"]);
 }

@@ -1,0 +1,179 @@
+//! The regions whose writes a feed carries because its consumer does not hear them.
+//!
+//! A write stays: a relay evicts a change of each of two regions before it has passed them on. If it said so, both would
+//! hide the collection, and neither could complete the other. So a relay that has lost such a write *declines* that
+//! region: it carries no more of it, and tells nothing of it beyond what the consumer has seen. The consumer's lag
+//! grows as in any cut, and it gets the writes from another relay or from the region itself.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use clock::{Origin, RegionId, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{Feed, FeedItem};
+use crate::{
+    memory::Entry,
+    node::Store,
+    progress::{Forgotten, Seen, SeenTable, all_of},
+    records::{bit, regions_in},
+    stripe::Stripe,
+};
+
+/// See the module documentation. Sets of regions have one bit for each id.
+#[derive(Debug, Default)]
+pub(super) struct Relay {
+    asked: u64,
+    /// Any thread that walks a stripe may add to these.
+    declined: AtomicU64,
+    /// How far the consumer has to catch up with the declined regions that it hears again.
+    due: Seen,
+}
+
+impl Relay {
+    /// Returns the regions whose writes are carried.
+    #[inline(always)]
+    pub(super) fn carried(&self) -> u64 {
+        if self.asked == 0 { 0 } else { self.asked & !self.declined() }
+    }
+
+    #[inline(always)]
+    pub(super) fn declined(&self) -> u64 {
+        self.declined.load(Relaxed)
+    }
+
+    pub(super) fn decline(&self, regions: u64) {
+        if regions != 0 {
+            self.declined.fetch_or(regions, Relaxed);
+        }
+    }
+
+    /// Returns the carried regions of which an entry has lost a change that `is_news` to the consumer.
+    #[inline]
+    pub(super) fn gaps_in(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        is_news: impl Fn(Stamp) -> bool,
+    ) -> u64 {
+        let stored = (self.carried() != 0 && stripe.may_have_evicted()).then(|| stripe.stored(entry)).flatten();
+        let Some(head) = stored.map(|stored| stored.head()) else { return 0 };
+        let gaps = self.carried_among(head.lacks.iter().filter(|lacked| is_news(*lacked)));
+        // A new collection costs the consumer nothing that it holds. It is fetched later, like an evicted string.
+        if gaps != 0 && head.has_older_part(stripe.knowledge.settled(slot)) { gaps } else { 0 }
+    }
+
+    /// Returns the carried regions of which a slot may have evicted a write after `since`, and has only a trace left.
+    pub(super) fn forgotten_gaps(&self, stripe: &Stripe, slot: Slot, since: &Seen) -> u64 {
+        if self.carried() == 0 || !stripe.may_have_evicted() {
+            return 0;
+        }
+        let forgotten = stripe.knowledge.forgotten(slot).latest;
+        let early = forgotten.iter().filter(|&(of, time)| of != all_of(of.region()) && time > since.at(of));
+        self.carried_among(early.map(|(origin, time)| Stamp { time, origin }))
+    }
+
+    /// Returns some `times` without what lies beyond `since` in the declined regions.
+    pub(super) fn limit(&self, times: &Seen, since: &Seen) -> Seen {
+        let declined = self.declined();
+        times.with(|of, time| match of.region() {
+            region if declined & bit(region) == 0 => Some(time),
+            region if of == all_of(region) => Some(time.min(latest_of(since, region))),
+            _ => Some(time.min(since.at(of))),
+        })
+    }
+
+    /// Emits an item, [limited](Self::limit) to what the consumer has `seen`. It would otherwise doubt its own keys.
+    #[inline(always)]
+    pub(super) fn emit(
+        &self,
+        item: &FeedItem<'_>,
+        seen: &SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        match (self.declined() != 0).then(|| self.limited(item, seen)).flatten() {
+            Some(limited) => emit(&limited),
+            None => emit(item),
+        }
+    }
+
+    #[cold]
+    fn limited(&self, item: &FeedItem<'_>, consumer: &SeenTable) -> Option<FeedItem<'static>> {
+        match *item {
+            FeedItem::SlotSeen { slot, ref seen } => {
+                Some(FeedItem::SlotSeen { slot, seen: self.limit(seen, &consumer.of(slot)) })
+            }
+            FeedItem::SlotForgotten { slot, ref forgotten } => {
+                let latest = self.limit(&forgotten.latest, &consumer.of(slot));
+                Some(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, ..*forgotten } })
+            }
+            _ => None,
+        }
+    }
+
+    fn carried_among(&self, writes: impl Iterator<Item = Stamp>) -> u64 {
+        writes.fold(0, |regions, write| regions | bit(write.origin.region())) & self.carried()
+    }
+
+    /// Stops declining the regions that were removed, or that a `consumer` has caught up with. Returns whether there
+    /// are any.
+    fn release(&mut self, store: &Store, consumer: RegionId) -> bool {
+        let before = self.declined();
+        for region in regions_in(before & !self.asked) {
+            let due = self.due.listed(all_of(region)).unwrap_or_else(|| store.seen_of_unheard(region, Time::ZERO));
+            self.due.advance(all_of(region), due);
+            let matrix = store.matrix();
+            let mut reports = matrix.speakers(consumer).filter_map(|(speaker, _)| matrix.reported(speaker));
+            if matrix.has_left(region) || reports.all(|report| latest_of(report, region) >= due) {
+                *self.declined.get_mut() &= !bit(region);
+            }
+        }
+        self.declined() != before
+    }
+}
+
+impl Feed {
+    /// Returns the regions whose records are carried because the consumer cannot hear them itself.
+    pub fn relayed(&self) -> BTreeSet<RegionId> {
+        let carried = self.relay.carried();
+        if carried == 0 { BTreeSet::new() } else { regions_in(carried).collect() }
+    }
+
+    /// Sets the regions that the consumer cannot hear. Their records that it lacks are sent, from the log if that still
+    /// holds them. Call it before each poll.
+    ///
+    /// Returns whether the feed can do so. A feed that was polled accepts no further region, since its information
+    /// about what the consumer has seen of that region is as old as the feed. The caller then has to create a new feed.
+    pub fn relay(&mut self, store: &Store, regions: &BTreeSet<RegionId>) -> bool {
+        if self.relay.declined() != 0 && self.relay.release(store, self.consumer.region()) {
+            self.lanes.iter_mut().for_each(|lane| lane.held_back.clear());
+        }
+        let asked = regions.iter().fold(0, |asked, region| asked | bit(*region));
+        if self.relay.asked == asked {
+            return true;
+        }
+        if self.has_begun && asked & !self.relay.asked != 0 {
+            return false;
+        }
+        let is_new = |origin: Origin| regions.contains(&origin.region());
+        for (index, lane) in self.lanes.iter_mut().enumerate().filter(|_| !self.has_begun) {
+            let stripe = store.lock(index);
+            lane.queue_lost(&stripe, is_new, &self.seen);
+            lane.queue_under_floor(&stripe, is_new, &self.seen);
+        }
+        self.relay.asked = asked;
+        self.covers.clear();
+        self.followed = None;
+        self.forget_minima();
+        true
+    }
+}
+
+/// Returns the latest watermark of any origin of a region. The greatest time stands for none.
+fn latest_of(seen: &Seen, region: RegionId) -> Time {
+    let times = seen.iter().filter(|&(of, time)| of.region() == region && time < Time::MAX);
+    times.map(|(_, time)| time).fold(seen.base(), Time::max)
+}
