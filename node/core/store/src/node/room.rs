@@ -73,9 +73,17 @@ impl Store {
             && (0..self.stripes()).any(|index| self.lock(index).evict_hidden())
     }
 
+    /// Forgets the removed members beyond their budget. A burst would otherwise evict all values before the next sweep.
+    fn forget_excess_removals(&self) {
+        for index in (0..self.stripes()).take_while(|_| self.settings.has_too_many_removals().1) {
+            while self.settings.has_too_many_removals().1 && self.lock(index).forget_removals() {}
+        }
+    }
+
     #[cold]
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
         self.sweep_flushed_down_to(limit);
+        self.forget_excess_removals();
         if self.order.begins(self.settings.policy_version.load(Relaxed)) {
             // Queues with only a few of the present values would evict the newest, and adapt their sizes to that.
             (0..self.stripes()).for_each(|index| _ = self.lock(index).tend_queues());

@@ -66,9 +66,15 @@ impl Settings {
         self.free_tombstone_bytes.store(bytes, Relaxed);
     }
 
-    /// Returns the budget that applies: at most half of the memory limit, unless that is tiny.
+    /// Returns the budget that applies: at most half of what entries may use, unless that is tiny.
     pub fn tombstone_bytes_max(&self) -> usize {
-        self.tombstone_budget().min((self.max_memory().wrapping_sub(1) / 2).max(LIMITED_TOMBSTONE_BYTES_MIN))
+        self.tombstone_budget().min(self.half_of_room().max(LIMITED_TOMBSTONE_BYTES_MIN))
+    }
+
+    /// Returns half of what entries may use. Other uses of memory can take up to half of the limit from them.
+    fn half_of_room(&self) -> usize {
+        let limit = self.max_memory();
+        self.entries_max().clamp(limit / 2, limit).wrapping_sub(1) / 2
     }
 
     /// Returns whether the oldest tombstones and markers have to be forgotten early.
@@ -91,7 +97,7 @@ impl Settings {
 
     /// Returns how many they may take.
     pub(crate) fn hidden_bytes_max(&self) -> usize {
-        self.tombstone_bytes_max().min(self.max_memory().wrapping_sub(1) / 2) / HIDDEN_BUDGET_SHARES
+        self.tombstone_bytes_max().min(self.half_of_room()) / HIDDEN_BUDGET_SHARES
     }
 
     /// Returns how many of those are free; `None` if they take more.

@@ -45,6 +45,13 @@ impl Stripe {
         is_more
     }
 
+    /// Takes one step of [`tidy`](Self::tidy). Returns whether that has forgotten removed members.
+    pub(crate) fn forget_removals(&mut self) -> bool {
+        let before = self.collections.removed_bytes;
+        self.tidy(PURGED_LEAVES_PER_HOLD);
+        self.collections.removed_bytes < before
+    }
+
     /// Forgets some members that were removed up to a time. Returns whether there are more.
     fn purge(&mut self, at: Address, key: &[u8], until: Time, is_due: bool) -> bool {
         let (mut greatest, mut is_more_due, mut traces) = (Stamp::ZERO, false, Vec::new());

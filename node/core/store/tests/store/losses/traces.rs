@@ -1,6 +1,6 @@
 //! What a region has to forget early costs no other key, and no other member.
 
-use node_store::{FeedItem, Sabotage, Store};
+use node_store::{EvictionPolicy, FeedItem, Sabotage, Store};
 
 use super::{Link, evict, forget_early, links, members, node, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, region, seeds::variable};
@@ -162,6 +162,20 @@ fn removed_members_count_with_their_size() {
             tend(&us, 5 + number);
         }
     }
+}
+
+#[test]
+fn burst_of_removals_during_a_cut_evicts_no_value_even_if_entries_get_half_of_the_limit() {
+    let us = &node(1, 2, 100);
+    us.settings().set_policy(EvictionPolicy::AllKeysLru);
+    us.settings().set_limits(8 << 20, 4 << 20);
+    run(us, "SET other v", 1);
+    for number in 0..10_000 {
+        assert_eq!(us.make_room(at_ms(5).wall), Ok(()));
+        run(us, &format!("ZADD z 1 {number:0>1000}"), 5);
+        run(us, &format!("ZREM z {number:0>1000}"), 5);
+    }
+    assert_eq!(run(us, "GET other", 5), ["v"]);
 }
 
 #[test]
