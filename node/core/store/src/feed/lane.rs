@@ -91,7 +91,7 @@ impl Lane {
         if self.is_drained(stripe) {
             return 0;
         }
-        let emit = &mut |item: &FeedItem<'_>| context.relay.emit(item, seen, emit);
+        let emit = &mut |item: &FeedItem<'_>| context.emit_limited(item, seen, emit);
         self.tell_flushes(stripe, context, seen, emit);
         let read = if claims.is_empty() { self.tail(stripe, context, seen, emit) } else { 0 };
         let looks = read

@@ -4,6 +4,9 @@
 //! hide the collection, and neither could complete the other. So a relay that has lost such a write *declines* that
 //! region: it carries no more of it, and tells nothing of it beyond what the consumer has seen. The consumer's lag
 //! grows as in any cut, and it gets the writes from another relay or from the region itself.
+//!
+//! Every scan passes on what it has of third regions. So a feed also declines a region that it was not asked to relay,
+//! rather than send traces of its evicted writes.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +16,7 @@ use std::{
 use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Feed, FeedItem};
+use super::{Feed, FeedItem, context::Context};
 use crate::{
     memory::Entry,
     node::Store,
@@ -59,21 +62,11 @@ impl Relay {
         entry: Entry<'_>,
         is_news: impl Fn(Stamp) -> bool,
     ) -> u64 {
-        let stored = (self.carried() != 0 && stripe.may_have_evicted()).then(|| stripe.stored(entry)).flatten();
+        let stored = (self.carried() != 0 && stripe.has_evicted()).then(|| stripe.stored(entry)).flatten();
         let Some(head) = stored.map(|stored| stored.head()) else { return 0 };
-        let gaps = self.carried_among(head.lacks.iter().filter(|lacked| is_news(*lacked)));
+        let gaps = regions_of(head.lacks.iter().filter(|it| is_news(*it)).map(|it| it.origin)) & self.carried();
         // A new collection costs the consumer nothing that it holds. It is fetched later, like an evicted string.
         if gaps != 0 && head.has_older_part(stripe.knowledge.settled(slot)) { gaps } else { 0 }
-    }
-
-    /// Returns the carried regions of which a slot may have evicted a write after `since`, and has only a trace left.
-    pub(super) fn forgotten_gaps(&self, stripe: &Stripe, slot: Slot, since: &Seen) -> u64 {
-        if self.carried() == 0 || !stripe.may_have_evicted() {
-            return 0;
-        }
-        let forgotten = stripe.knowledge.forgotten(slot).latest;
-        let early = forgotten.iter().filter(|&(of, time)| of != all_of(of.region()) && time > since.at(of));
-        self.carried_among(early.map(|(origin, time)| Stamp { time, origin }))
     }
 
     /// Returns some `times` without what lies beyond `since` in the declined regions.
@@ -82,40 +75,8 @@ impl Relay {
         times.with(|of, time| match of.region() {
             region if declined & bit(region) == 0 => Some(time),
             region if of == all_of(region) => Some(time.min(latest_of(since, region))),
-            _ => Some(time.min(since.at(of))),
+            _ => (since.at(of) > since.base()).then(|| time.min(since.at(of))),
         })
-    }
-
-    /// Emits an item, [limited](Self::limit) to what the consumer has `seen`. It would otherwise doubt its own keys.
-    #[inline(always)]
-    pub(super) fn emit(
-        &self,
-        item: &FeedItem<'_>,
-        seen: &SeenTable,
-        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> usize {
-        match (self.declined() != 0).then(|| self.limited(item, seen)).flatten() {
-            Some(limited) => emit(&limited),
-            None => emit(item),
-        }
-    }
-
-    #[cold]
-    fn limited(&self, item: &FeedItem<'_>, consumer: &SeenTable) -> Option<FeedItem<'static>> {
-        match *item {
-            FeedItem::SlotSeen { slot, ref seen } => {
-                Some(FeedItem::SlotSeen { slot, seen: self.limit(seen, &consumer.of(slot)) })
-            }
-            FeedItem::SlotForgotten { slot, ref forgotten } => {
-                let latest = self.limit(&forgotten.latest, &consumer.of(slot));
-                Some(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, ..*forgotten } })
-            }
-            _ => None,
-        }
-    }
-
-    fn carried_among(&self, writes: impl Iterator<Item = Stamp>) -> u64 {
-        writes.fold(0, |regions, write| regions | bit(write.origin.region())) & self.carried()
     }
 
     /// Stops declining the regions that were removed, or that a `consumer` has caught up with. Returns whether there
@@ -129,9 +90,59 @@ impl Relay {
             let mut reports = matrix.speakers(consumer).filter_map(|(speaker, _)| matrix.reported(speaker));
             if matrix.has_left(region) || reports.all(|report| latest_of(report, region) >= due) {
                 *self.declined.get_mut() &= !bit(region);
+                self.due = self.due.with(|of, time| (of.region() != region).then_some(time));
             }
         }
         self.declined() != before
+    }
+}
+
+impl Context<'_> {
+    /// Returns the third regions of which a slot may have evicted a write that the consumer lacks, and has only a trace.
+    pub(super) fn forgotten_gaps(&self, stripe: &Stripe, slot: Slot, since: &Seen) -> u64 {
+        let third = self.other_region().map_or(0, |consumer| stripe.settings.peers() & !bit(consumer));
+        if third == 0 || !stripe.has_traced_evictions() || !stripe.knowledge.has_forgotten_early(slot) {
+            return 0;
+        }
+        let (forgotten, has) = (stripe.knowledge.forgotten(slot).latest, self.with_report(slot, since.clone()));
+        let gaps =
+            forgotten.iter().filter(|&(of, time)| of != all_of(of.region()) && time > latest_of(&has, of.region()));
+        regions_of(gaps.map(|(origin, _)| origin)) & third
+    }
+
+    /// Emits an item, [limited](Relay::limit) to what the consumer has `seen`. It would otherwise doubt its own keys.
+    #[inline(always)]
+    pub(super) fn emit_limited(
+        &self,
+        item: &FeedItem<'_>,
+        seen: &SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        match (self.relay.declined() != 0).then(|| self.limited(item, seen)).flatten() {
+            Some(limited) => emit(&limited),
+            None => emit(item),
+        }
+    }
+
+    #[cold]
+    fn limited(&self, item: &FeedItem<'_>, consumer: &SeenTable) -> Option<FeedItem<'static>> {
+        let limit = |slot, times| self.relay.limit(times, &self.with_report(slot, consumer.of(slot)));
+        match *item {
+            FeedItem::SlotSeen { slot, ref seen } => Some(FeedItem::SlotSeen { slot, seen: limit(slot, seen) }),
+            FeedItem::SlotForgotten { slot, ref forgotten } => {
+                let latest = limit(slot, &forgotten.latest);
+                Some(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, ..*forgotten } })
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds the consumer's latest report to what it has `seen` of a slot. A feed does not see what other links bring.
+    fn with_report(&self, slot: Slot, mut seen: Seen) -> Seen {
+        let report = self.matrix.speaker(self.consumer.region(), slot).and_then(|it| self.matrix.reported(it));
+        let times = report.into_iter().flat_map(Seen::iter).filter(|(_, time)| *time < Time::MAX);
+        times.for_each(|(origin, time)| seen.advance(origin, time));
+        seen
     }
 }
 
@@ -176,4 +187,8 @@ impl Feed {
 fn latest_of(seen: &Seen, region: RegionId) -> Time {
     let times = seen.iter().filter(|&(of, time)| of.region() == region && time < Time::MAX);
     times.map(|(_, time)| time).fold(seen.base(), Time::max)
+}
+
+fn regions_of(origins: impl Iterator<Item = Origin>) -> u64 {
+    origins.fold(0, |regions, origin| regions | bit(origin.region()))
 }

@@ -123,7 +123,7 @@ impl Lane {
             scan = Scan::new(scan.slot, true, stripe, context, seen);
         }
         if !context.is_blank(&scan.since) {
-            context.relay.decline(context.relay.forgotten_gaps(stripe, scan.slot, &scan.since));
+            context.relay.decline(context.forgotten_gaps(stripe, scan.slot, &scan.since));
         }
         let mut looks = 0;
         // A region that has joined since then has brought older removals, which may be forgotten by now.

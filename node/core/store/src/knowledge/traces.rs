@@ -8,7 +8,7 @@ use node_protocol::slot::Slot;
 use super::Knowledge;
 use crate::{
     progress::{Told, Trace, Traces, Untraced},
-    records::Sabotage,
+    records::{Sabotage, bit},
 };
 
 /// How often a stripe checks whether its slots still [trace their deletes](Knowledge::traces_deletes).
@@ -38,6 +38,16 @@ impl Knowledge {
     #[inline]
     pub(crate) fn floor_of(&self, slot: Slot, key: &[u8], has_had: bool, floor: Stamp) -> Stamp {
         self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
+    }
+
+    /// Returns the part of a slot's `floor` that counts for a record with the stamp `write`.
+    ///
+    /// A write stays: a relay sends the traces of a region for which it does not vouch. They stand for nothing that is
+    /// forgotten here, and must not refuse the records that the region itself then sends.
+    pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], write: Stamp, floor: Stamp) -> Stamp {
+        let later = self.forgotten.origins().filter(|of| self.forgotten_of(slot, *of) >= write.time);
+        let writers = later.fold(!self.settings.peers(), |writers, of| writers | bit(of.region()));
+        self.untraced_for(slot, key, writers).part_of(floor, self.has_had(slot, write))
     }
 
     /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all,

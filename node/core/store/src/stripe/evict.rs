@@ -63,9 +63,13 @@ impl Stripe {
         self.collections.bytes < before
     }
 
-    /// Returns whether this stripe has evicted, or has copied traces that may stand for evictions.
-    pub(crate) fn may_have_evicted(&self) -> bool {
-        self.counters.evicted > 0 || self.settings.may_have_copied_evictions()
+    pub(crate) const fn has_evicted(&self) -> bool {
+        self.counters.evicted > 0
+    }
+
+    /// Returns whether this stripe may have left a trace for an eviction.
+    pub(crate) const fn has_traced_evictions(&self) -> bool {
+        self.has_evicted() && self.counters.forgotten_early > 0
     }
 
     /// Returns whether other regions would lose a collection if it were evicted here now.

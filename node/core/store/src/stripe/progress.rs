@@ -82,10 +82,6 @@ impl Stripe {
     #[inline]
     pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], write: Stamp) -> Stamp {
         let floor = self.floor(slot);
-        if write <= floor {
-            self.knowledge.floor_of(slot, key, self.knowledge.has_had(slot, write), floor)
-        } else {
-            floor
-        }
+        if write <= floor { self.knowledge.floor_over(slot, key, write, floor) } else { floor }
     }
 }

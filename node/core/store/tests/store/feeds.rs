@@ -167,7 +167,10 @@ fn replica_does_not_serve_an_older_value_than_one_its_primary_refused() {
     let mut feed = Feed::clone_all(&primary, Scope::Everything, follower.origin());
     let mut intake = Intake::default();
     assert_eq!(arrives(1), Outcome::Applied);
-    delete(&primary, b"{a}2", at_ms(5));
+    // A trace counts up to the latest forgotten write of its region.
+    let later =
+        Record { key: b"{a}2", stamp: Stamp { time: at_ms(5).wall, origin: origin(3, 0) }, state: State::Tombstone };
+    primary.lock(0).apply(primary.address(later.key), &later, &Seen::new(), at_ms(5).wall).unwrap();
     pump(&mut feed, &primary, &follower, &mut intake, at_ms(6), usize::MAX);
     assert!(held(&follower, b"{a}1").is_some());
     primary.settings().set_tombstone_budget(0);

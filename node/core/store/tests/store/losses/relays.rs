@@ -233,3 +233,20 @@ fn relay_that_has_lost_changes_leaves_them_to_their_writers() {
         assert_eq!([us, asia].map(|store| run(store, "SCARD {t}k", ms)), [[":402"]; 2], "budget {budget}");
     }
 }
+
+#[test]
+fn traces_of_a_small_region_cost_no_key_of_a_third_one_that_arrives_later() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "SADD {t}k old", 1);
+    run(us, "SET {t}deleted v", 1);
+    settle(&[us, eu, asia], 2);
+    ["SADD {t}k new", "SET {t}string v"].iter().for_each(|line| _ = run(asia, line, 10));
+    Link::new(asia, eu, 11).flow(11);
+    ["{t}k", "{t}string"].iter().for_each(|key| evict(eu, key, 12));
+    run(eu, "DEL {t}deleted", 13);
+    forget_early(eu, 14);
+    Link::new(eu, us, 15).flow(15);
+    assert_eq!([members(us, 15), run(us, "EXISTS {t}deleted", 15)], [["old"], [":0"]]);
+    Link::new(asia, us, 20).flow(20);
+    assert_eq!([members(us, 20), run(us, "GET {t}string", 20)].concat(), ["new", "old", "v"]);
+}
