@@ -178,7 +178,8 @@ impl Matrix {
 
     /// Returns whether it is news that a third region reports `origin` in these slots.
     pub(crate) fn is_newly_relayed(&self, origin: Origin, slots: &SlotSet) -> bool {
-        !self.births.contains_key(&origin) && self.relayed.slots(origin).is_none_or(|known| !known.has_all(slots))
+        let is_unheard = !self.births.contains_key(&origin) || self.speakers(origin.region()).next().is_none();
+        is_unheard && self.relayed.slots(origin).is_none_or(|known| !known.has_all(slots))
     }
 
     /// Records that a third region reports `origin` in these slots.

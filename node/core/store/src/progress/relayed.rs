@@ -1,7 +1,7 @@
 //! Origins that this node hears only through a third region.
 //!
-//! An origin that began during a cut has never announced itself here. Replicas still have to learn how far it was
-//! seen: one that takes over without that knowledge would doubt what it holds.
+//! An origin that began during a cut has never announced itself here, nor has one of a region that returns during a
+//! cut. Replicas and new owners still have to learn how far it was seen, or they would doubt what they hold.
 
 use std::collections::BTreeMap;
 
