@@ -112,11 +112,11 @@ impl Stripe {
             let is_scarce = || 2 * self.settings.tombstone_bytes() > self.settings.tombstone_bytes_max();
             before.born > head.cleared
                 && before.born == head.born
-                && !collection.members.view().is_empty()
-                && (before.greatest.time <= self.settings.frontier() || is_scarce() && !collection.is_large())
+                && (before.greatest.time <= self.settings.frontier()
+                    || is_scarce() && !collection.is_large() && !collection.members.view().is_empty())
         };
-        let has_first_member = || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || may_be_forgotten());
-        before.was_lacking && !head.is_lacking() || if before.was_value { is_kept_longer() } else { has_first_member() }
+        let is_revived = || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || may_be_forgotten());
+        before.was_lacking && !head.is_lacking() || if before.was_value { is_kept_longer() } else { is_revived() }
     }
 
     /// Stamps what other regions have to get for agreement, although no client has written it.

@@ -97,7 +97,9 @@ impl Collection {
     fn end_if_expired(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let sent = &piece.head;
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
-        if piece.is_small_creation() && end <= sent.gone || !facts.is_copy() && facts.has_all_until(end.time) {
+        // Finality: a primary that has forgotten the expiry has dropped the members too, even if its floor lies before it.
+        let forgotten = if facts.is_copy() { self.head.expiry_since() } else { end };
+        if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_all_until(end.time) {
             self.clear(end);
             // The source has never had the old collection. Other regions may take its expiry before they end that.
             merged.is_missed = sent.gone < end;
