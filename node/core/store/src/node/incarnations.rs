@@ -68,7 +68,9 @@ impl Store {
     /// about them.
     pub(super) fn welcome(&self, added: u64, until: Time) {
         // The peers with which a node starts are no newcomers.
-        let added = if self.settings.frontier() > Time::ZERO { added } else { added & self.settings.former_peers() };
+        let has_heard_any = || self.matrix().live_origins().any(|origin| origin.region() != self.origin().region());
+        let has_started = self.settings.frontier() > Time::ZERO || has_heard_any();
+        let added = if has_started { added } else { added & self.settings.former_peers() };
         (0..self.stripes()).for_each(|index| self.lock(index).welcome(added, until));
     }
 

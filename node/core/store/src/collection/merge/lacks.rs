@@ -70,8 +70,15 @@ impl Collection {
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
         let is_filled = || sent.named.time <= sent.lost || !facts.has_all_until(Time::ZERO.next());
+        // An eviction keeps all members of a write, or names it as missing.
+        let is_kept = || {
+            facts.sender.region == Some(sent.named.origin.region())
+                && sent.is_lacking()
+                && !sent.lacks.covers(sent.named)
+                && piece.leaf.members().any(|member| member.stamp == sent.named)
+        };
         let may_be_dropped = !piece.can_vouch() && facts.sender.source == Source::Region;
-        if may_be_dropped && born == Stamp::ZERO && is_filled() && !facts.has_seen(sent.named) {
+        if may_be_dropped && born == Stamp::ZERO && is_filled() && !facts.has_seen(sent.named) && !is_kept() {
             // Agreement: this node is empty or returns, and is filled from a region that has dropped the creation. That
             // region's `seen` will cover the creation, which would then pass for arrived. A source in this region names
             // all that it lacks.

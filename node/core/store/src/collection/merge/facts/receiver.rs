@@ -48,12 +48,20 @@ impl Facts<'_> {
         if is_repeated { self.floor } else { Stamp::ZERO }
     }
 
-    /// Returns whether the source's region has made a write in an incarnation that it no longer lists, and has sent a
-    /// later watermark. Usually the base covers such a write, but it is withdrawn while a region joins.
-    fn is_of_forgotten_incarnation(&self, stamp @ Stamp { origin, .. }: Stamp) -> bool {
-        self.sender.region == Some(origin.region())
-            && self.sender.seen.is_some_and(|seen| seen.at(origin) == Time::ZERO)
-            && self.has_region_watermark(stamp)
+    /// Returns whether a write stems from an incarnation that is no longer listed, and a later watermark of its region
+    /// has arrived. Usually the base covers such a write, but it is withdrawn while a region joins.
+    ///
+    /// The source's list counts for its own region. The receiver's counts for what a joining region has of others.
+    fn is_of_forgotten_incarnation(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let (&Self { here, slot, .. }, Some(source)) = (self, self.sender.region) else { return false };
+        let is_unlisted = if source == origin.region() {
+            self.sender.seen.is_some_and(|seen| seen.at(origin) == Time::ZERO)
+        } else {
+            let is_joining = here.seen().least_of_regions(slot, bit(source)) == Time::ZERO;
+            let is_settled = stamp <= self.gone && !here.has_forgotten_early(slot);
+            is_joining && is_settled && here.seen().at(slot, origin) == Time::ZERO && here.has_had(slot, stamp)
+        };
+        is_unlisted && time <= here.seen().least_of_regions(slot, bit(origin.region()))
     }
 
     /// Returns whether a write of the source's region comes in a scan that a later watermark of the source has overtaken.
