@@ -322,6 +322,9 @@ pub const EXPIRED_FIELDS_PER_HOLD: usize = 128;
 /// Leaves of a collection whose removed members are forgotten in one step.
 pub const PURGED_LEAVES_PER_HOLD: usize = 16;
 
+/// The holds in which a write forgets removed members beyond their budget. Policy: it then evicts values.
+pub(crate) const PURGE_STEPS_MAX: usize = 256;
+
 /// Members of a large collection that one step prepares for a delete which they outlast.
 pub const SIFTED_MEMBERS_PER_HOLD: usize = 256;
 

@@ -7,7 +7,10 @@ use clock::Time;
 use super::Store;
 use crate::{
     eviction::Eviction,
-    limits::{ENTRY_BYTES_MIN, EVICTION_SPARED_MAX, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE},
+    limits::{
+        ENTRY_BYTES_MIN, EVICTION_SPARED_MAX, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE, PURGE_STEPS_MAX,
+        PURGED_LEAVES_PER_HOLD,
+    },
     settings::Usage,
 };
 
@@ -75,8 +78,12 @@ impl Store {
 
     /// Forgets the removed members beyond their budget. A burst would otherwise evict all values before the next sweep.
     fn forget_excess_removals(&self) {
-        for index in (0..self.stripes()).take_while(|_| self.settings.has_too_many_removals().1) {
-            while self.settings.has_too_many_removals().1 && self.lock(index).forget_removals() {}
+        let mut index = 0;
+        for _ in 0..PURGE_STEPS_MAX {
+            if index == self.stripes() || !self.settings.has_too_many_removals().1 {
+                return;
+            }
+            index += usize::from(!self.lock(index).tidy(PURGED_LEAVES_PER_HOLD));
         }
     }
 

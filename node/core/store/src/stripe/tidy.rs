@@ -16,7 +16,7 @@ use crate::{
 impl Stripe {
     /// Forgets removed members that every region has seen, and the oldest ones while the budget is exceeded. Frees
     /// dropped collections. Does about as much as examining `items_max` entries. Returns whether there may be more.
-    pub(super) fn tidy(&mut self, items_max: usize) -> bool {
+    pub(crate) fn tidy(&mut self, items_max: usize) -> bool {
         self.end_stalled_copies();
         let mut is_more =
             self.collections.garbage.free(items_max) | self.continue_expiring() | self.continue_expiring_fields();
@@ -43,13 +43,6 @@ impl Stripe {
         }
         is_more |= !self.collections.untidy.is_empty();
         is_more
-    }
-
-    /// Takes one step of [`tidy`](Self::tidy). Returns whether that has forgotten removed members.
-    pub(crate) fn forget_removals(&mut self) -> bool {
-        let before = self.collections.removed_bytes;
-        self.tidy(PURGED_LEAVES_PER_HOLD);
-        self.collections.removed_bytes < before
     }
 
     /// Forgets some members that were removed up to a time. Returns whether there are more.
