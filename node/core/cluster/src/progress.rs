@@ -24,6 +24,7 @@ pub struct Progress {
     until: Time,
     outlived: Epoch,
     has_returned: bool,
+    is_leaving: bool,
     is_outdated: bool,
     unsure: SlotSet,
     /// The last failover before the present assignment, and the last one before the incarnation that is held.
@@ -140,8 +141,16 @@ impl Progress {
 
     /// Records that this node has returned the records that its primary was missing, in these slots.
     pub fn record_returned(&mut self, slots: &SlotSet) {
-        self.unsure.add(slots);
-        self.has_returned = true;
+        if !self.is_leaving {
+            self.unsure.add(slots);
+            self.has_returned = true;
+        }
+    }
+
+    /// Records that this primary hands over because it stops. Its successor does not feed it then: half a copy would
+    /// cost it its last snapshot. The next start returns its records again.
+    pub const fn leaves(&mut self) {
+        self.is_leaving = true;
     }
 
     /// Records that this replica has dropped something in these slots that it counts as seen.
@@ -303,6 +312,17 @@ mod tests {
         primary.serves(FORMER);
         primary.follows(FORMER, NEXT);
         assert_eq!((primary.serving(), primary.holding(), primary.may_be_fed()), (None, Some(FORMER), false));
+    }
+
+    #[test]
+    fn primary_that_leaves_is_not_fed_and_can_save_what_it_had() {
+        let mut primary = Progress::default();
+        primary.serves(FORMER);
+        primary.leaves();
+        primary.follows(FORMER, NEXT);
+        primary.record_returned(&super::SlotSet::all());
+        let saved = primary.held_since(Default::default()).map(|held| held.incarnation);
+        assert_eq!((saved, primary.may_be_fed()), (Some(FORMER), false));
     }
 
     #[test]

@@ -81,6 +81,7 @@ impl NodeAgent {
                 }
             }
             Step::HandOver(heir) => {
+                self.parts.shared.progress.leaves();
                 if let Err(error) = self.hand_over(heir).await {
                     tracing::warn!(%error, %heir, "this replica cannot take over before this node ends");
                     return false;

@@ -69,6 +69,11 @@ impl Progress {
         state.idle();
     }
 
+    /// Records that this primary hands over because it stops.
+    pub fn leaves(&self) {
+        self.lock().leaves();
+    }
+
     /// Locks the state, to change or read it.
     pub(crate) fn lock(&self) -> Locked<'_> {
         Locked { state: self.state.lock().unwrap_or_else(PoisonError::into_inner), derived: self }
