@@ -117,6 +117,14 @@ pub fn key_of(node: &Node, member: &ListedNode, prefix: &str) -> Result<String> 
 /// More than enough keys to find one in the slots of a given primary.
 const SLOTS: usize = 16_384;
 
+/// Returns the replica of a primary, once it is fed.
+pub fn replica_of<'r>(region: &'r Region, primary: &Node) -> Result<&'r Node> {
+    let line = format!("master_port:{}\r", primary.addr.rsplit(':').next().unwrap_or_default());
+    let follows = |node: &&Node| node.run::<String>(&["INFO", "replication"]).is_ok_and(|info| info.contains(&line));
+    let replica = until("the primary has a replica", || Ok(region.nodes.iter().find(follows)))?;
+    until_feeds(primary, replica).map(|()| replica)
+}
+
 #[cfg(test)]
 mod tests {
     use super::ListedNode;
@@ -128,12 +136,4 @@ mod tests {
         assert_eq!((member.addr.as_str(), member.is_primary, member.follows), ("127.0.0.1:8001", true, None));
         assert_eq!(member.slots, [0..=5, 7..=7]);
     }
-}
-
-/// Returns the replica of a primary, once it is fed.
-pub fn replica_of<'r>(region: &'r Region, primary: &Node) -> Result<&'r Node> {
-    let line = format!("master_port:{}\r", primary.addr.rsplit(':').next().unwrap_or_default());
-    let follows = |node: &&Node| node.run::<String>(&["INFO", "replication"]).is_ok_and(|info| info.contains(&line));
-    let replica = until("the primary has a replica", || Ok(region.nodes.iter().find(follows)))?;
-    until_feeds(primary, replica).map(|()| replica)
 }

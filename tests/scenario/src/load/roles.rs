@@ -39,7 +39,11 @@ impl<D: Door> Client<D> {
         loop {
             let is_last = self.door.is_over();
             for key in &sessions {
-                self.touch(*key, if is_last { limits::SESSION_AT_END } else { ttl }).await;
+                let ttl = if is_last { limits::SESSION_AT_END } else { ttl };
+                // A restart leaves a dead connection. The session would then expire while its copies are compared.
+                if matches!(self.touch(*key, ttl).await, Outcome::Unknown(_)) && is_last {
+                    self.touch(*key, ttl).await;
+                }
             }
             if is_last {
                 return;
@@ -49,10 +53,13 @@ impl<D: Door> Client<D> {
     }
 
     /// Extends a session, or begins a new one if it has ended.
-    async fn touch(&mut self, key: Key, ttl: Duration) {
-        if self.act(key, Action::Expire(ttl)).await == Outcome::Was(false) {
-            let value = self.value();
-            self.act(key, Action::Set(value, Some(ttl))).await;
+    async fn touch(&mut self, key: Key, ttl: Duration) -> Outcome {
+        match self.act(key, Action::Expire(ttl)).await {
+            Outcome::Was(false) => {
+                let value = self.value();
+                self.act(key, Action::Set(value, Some(ttl))).await
+            }
+            outcome => outcome,
         }
     }
 

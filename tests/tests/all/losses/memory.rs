@@ -89,21 +89,22 @@ fn full_region_lets_additions_wait_and_catches_up_when_consumers_have_made_room(
     });
 }
 
-/// Lets the small region evict all that its first shard has. The tag `{b}` lies there.
-fn crowd_out(lab: &Lab, keys: &[String]) -> Result<()> {
+/// Lets the small region evict the keys. The names of the fillers begin with `tag`.
+fn crowd_out(lab: &Lab, keys: &[String], tag: &str) -> Result<()> {
     let small = lab.region("small");
     small.run::<()>(&["CONFIG", "SET", "maxmemory", "16mb", "maxmemory-policy", "allkeys-lru"])?;
     let (mut connection, mut numbers) = (small.connect()?, 0..);
     until("the small region has evicted the keys", || {
         let mut fillers = pipe();
-        numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("{{b}}filler:{number}"), job(0)));
+        numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("{tag}filler:{number}"), job(0)));
         fillers.exec(&mut connection)?;
         Ok((redis::cmd("EXISTS").arg(keys).query::<usize>(&mut connection)? == 0).then_some(()))
     })?;
     // LRU counts whole seconds. Within the same one, it may evict a key that has just come back instead of a filler.
-    small.run::<()>(&["SET", "{b}last", "filler"])?;
+    let last = format!("{tag}last");
+    small.run::<()>(&["SET", &last, "filler"])?;
     until("the fillers are older than what comes next", || {
-        Ok((small.run::<u64>(&["OBJECT", "IDLETIME", "{b}last"])? > 0).then_some(()))
+        Ok((small.run::<u64>(&["OBJECT", "IDLETIME", &last])? > 0).then_some(()))
     })
 }
 
@@ -121,7 +122,7 @@ fn writes_to_evicted_keys_merge_with_what_the_large_region_holds() {
         }
         counted.iter().try_for_each(|key| large.run::<()>(&["INCRBY", key, "10"]))?;
         lab.until_caught_up()?;
-        crowd_out(lab, &[&extended[..], &written, &counted].concat())?;
+        crowd_out(lab, &[&extended[..], &written, &counted].concat(), "")?;
         extended.iter().try_for_each(|key| large.run::<()>(&["EXPIRE", key, "2000"]))?;
         written.iter().try_for_each(|key| small.run::<()>(&["HSET", key, "seen", "now"]))?;
         counted.iter().try_for_each(|key| small.run::<()>(&["INCR", key]))?;
@@ -147,7 +148,7 @@ fn replica_that_is_promoted_without_a_delete_keeps_what_the_small_region_has_evi
         let heir = large.place(&replica_of(large, large)?.addr);
         keys.iter().try_for_each(|key| large.run::<()>(&["SET", key, "v"]))?;
         lab.until_caught_up()?;
-        crowd_out(lab, &keys)?;
+        crowd_out(lab, &keys, "{b}")?;
         lab.until_caught_up()?;
         large.until_result(&["WAIT", "1", "100"], &1)?;
 
