@@ -154,10 +154,11 @@ impl Followers {
         settings.set_copied_as_of(self.awaited_as_of(now).unwrap_or(Duration::MAX));
     }
 
-    /// Returns the least [`Follower::as_of`] among the replicas that other regions wait for.
+    /// Returns the least [`Follower::as_of`] among the replicas that other regions wait for. A replica may be promoted
+    /// before its first acknowledgement has arrived. Its copy is then no older than its connection.
     fn awaited_as_of(&self, now: Duration) -> Option<Duration> {
-        let copies = self.nodes.values().filter(|follower| follower.until > Time::ZERO);
-        copies.map(|follower| follower.as_of).filter(|as_of| now <= *as_of + AWAITED_REPLICA_LAG_MAX).min()
+        let as_of = |follower: &Follower| if follower.until > Time::ZERO { follower.as_of } else { follower.heard };
+        self.nodes.values().map(as_of).filter(|as_of| now <= *as_of + AWAITED_REPLICA_LAG_MAX).min()
     }
 
     /// Returns the time up to which all followers have everything; none if there are no followers.
@@ -221,15 +222,16 @@ mod tests {
     }
 
     #[test]
-    fn other_regions_wait_for_the_slowest_replica_unless_it_is_empty_or_long_gone() {
+    fn other_regions_wait_for_the_slowest_replica_unless_it_is_long_gone() {
         let (mut followers, second) = (Followers::default(), Duration::from_secs);
         [1, 2, 3].into_iter().for_each(|number| followers.expect(node(number), REPLICA));
         for (number, as_of) in [(1, second(1)), (2, second(5))] {
             followers.acknowledged(node(number), REPLICA, Settled { as_of, ..settled(5) }, as_of);
         }
         followers.lost(node(1), REPLICA);
-        let awaited = [6, 12, 16].map(|now| followers.awaited_as_of(second(now)));
-        assert_eq!(awaited, [Some(second(1)), Some(second(5)), None]);
+        followers.connected(node(3), REPLICA, second(3));
+        let awaited = [6, 12, 14, 16].map(|now| followers.awaited_as_of(second(now)));
+        assert_eq!(awaited, [Some(second(1)), Some(second(3)), Some(second(5)), None]);
     }
 
     #[test]
