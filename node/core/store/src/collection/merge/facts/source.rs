@@ -69,6 +69,12 @@ impl Facts<'_> {
         writes.all(|write| self.has_seen(write) || self.source_has_seen(write))
     }
 
+    /// Returns whether the source's floor `gone` is a write after `stamp` that neither end has seen by a watermark, and
+    /// that is new to the receiver.
+    pub(super) fn misses_ahead(&self, stamp: Stamp, gone: Stamp) -> bool {
+        gone > stamp.max(self.gone) && self.content.head.latest.covers(gone) && !self.has_seen(gone)
+    }
+
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     pub(crate) fn is_behind(&self, until: Time) -> bool {
         match self.sender.seen {

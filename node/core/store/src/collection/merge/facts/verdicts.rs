@@ -67,14 +67,17 @@ impl Facts<'_> {
 
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
     pub(crate) fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
+        let is_traced = |told: &Told| told.traces.has(Trace::of_key(self.key).of_member(name));
         if !self.doubts(gone) {
-            return Verdict::Accepted;
+            // Finality: a removal that was forgotten early may have reached the source ahead of its watermark.
+            let is_removed = self.sender.told.is_some_and(is_traced) && self.misses_ahead(stamp, gone);
+            return if is_removed { Verdict::Removed } else { Verdict::Accepted };
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if told.traces.has(Trace::of_key(self.key).of_member(name)) {
+        if is_traced(told) {
             Verdict::Removed
         } else if stamp <= self.doubt_of_key(told, has_had, gone) {
             Verdict::Unknown
