@@ -125,7 +125,7 @@ impl Lab {
     ///
     /// # Errors
     /// As for [`Lab::start`].
-    pub(crate) fn start_by(program: &Path, arguments: &[&str]) -> Result<Self> {
+    pub fn start_by(program: &Path, arguments: &[&str]) -> Result<Self> {
         Self::start_as(Command::new(program), arguments)
     }
 

@@ -36,8 +36,9 @@ const ROWS: [Request; 14] = [
 ];
 
 pub(crate) fn compare(programs: &Programs, rounds: usize) -> Result<()> {
-    let pairs = programs.peers.iter().map(|program| Pair::of_peer(program)).chain([Pair::of_regions()]);
-    let pairs = pairs.collect::<Result<Vec<_>>>()?;
+    let peers = programs.peers.iter().map(|program| Pair::of_peer(program));
+    let pairs =
+        peers.chain(programs.builds.iter().map(|program| Pair::of_regions(program))).collect::<Result<Vec<_>>>()?;
     for flood in FILLINGS.map(|request| Flood::of_each(request, MEMBERS)) {
         pairs.iter().try_for_each(|pair| pair.measure(&flood, MEMBERS).map(drop))?;
     }
@@ -70,9 +71,9 @@ impl Pair {
         Ok(pair)
     }
 
-    fn of_regions() -> Result<Self> {
+    fn of_regions(program: &Path) -> Result<Self> {
         // The lab has the one core of the client, so each node starts one worker.
-        let lab = Lab::start(&of_one_node(&["--regions=us-east,eu-west"]))?;
+        let lab = Lab::start_by(program, &of_one_node(&["--regions=us-east,eu-west"]))?;
         let nodes = [0, 1].map(|region| &lab.regions[region].nodes[0]);
         let (port, pids) = (nodes[0].addr.parse::<SocketAddr>()?.port(), nodes.map(|node| node.pid));
         pids.iter().try_for_each(|pid| pin(*pid, CORES[0]))?;

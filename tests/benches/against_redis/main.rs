@@ -10,8 +10,7 @@
 //! The parts are `strings`, `values`, `collections`, `streams`, `channels`, `memory`, [`linked`] and [`memcached`]. The
 //! part `values` draws `docs/value_sizes.svg`.
 //! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
-//! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian, except to `linked`. The last row of strings needs
-//! `ulimit -n 20000`.
+//! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
 
 #[path = "../flood/mod.rs"]
 mod flood;
@@ -103,13 +102,18 @@ const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$7\r\nchannel\r\n$10\r\n0123456789
 /// The subscribers, the messages after which they read, and the messages of a round.
 const ON_CHANNELS: &[(usize, u64, u64)] = &[(1, 8_000, 800_000), (1_000, 800, 8_000)];
 
-/// What is stored, the command that writes it with how many numbers, and how often all that is sent.
+/// What is stored, the command that writes it with how many numbers, and how often all that is sent. `~` counts
+/// those times.
 const IN_MEMORY: &[(&str, Filling, u64)] = &[
     ("hashes of 10", (HASHES_OF_TEN, MEMBERS), 1),
     ("sets of 10", (Request("SADD set:#* member@", 1), MEMBERS), 1),
     ("sorted sets of 10", (Request("ZADD sorted:#* 100@ member@", 1), MEMBERS), 1),
     ("lists of 10", (LISTS_OF_TEN, MEMBERS), 1),
     ("lists of 100", (LISTS_OF_TEN, MEMBERS / 10), 10),
+    ("sorted sets of 50", (Request("ZADD sorted:#* 100~@ member~@", 1), MEMBERS / 10), 5),
+    ("lists of 100 ids", (Request("RPUSH ids:#* 10000~@", 1), MEMBERS / 10), 10),
+    ("sets of 100 ids", (Request("SADD ids:#* 10000~@", 1), MEMBERS / 10), 10),
+    ("a large stream", (Request("XADD stream STAR user % action login country de", 2), KEYS), 1),
     ("a large hash", (HSET, KEYS), 1),
     ("a large set", (SADD, KEYS), 1),
     ("a large sorted set", (ZADD, KEYS), 1),
@@ -224,11 +228,14 @@ impl Programs {
             let servers = self.start()?;
             let used = || servers.iter().map(|it| info(&mut it.connect()?, "used_memory")).collect::<Result<Vec<_>>>();
             let before = used()?;
-            (0..times).try_for_each(|_| fill(&servers, filling))?;
+            let (Request(words, lines), count) = filling;
+            for time in 0..times {
+                fill(&servers, (Request(words.replace('~', &time.to_string()).leak(), lines), count))?;
+            }
             let grown: Vec<_> = used()?.iter().zip(before).map(|(after, before)| after - before).collect();
             let best = grown[..self.peers.len()].iter().copied().fold(f64::MAX, f64::min);
             print!("{name:<20}");
-            grown.iter().for_each(|bytes| print!("{:>9.1} {:.2}", bytes / filling.1 as f64, bytes / best));
+            grown.iter().for_each(|bytes| print!("{:>9.1} {:.2}", bytes / count as f64, bytes / best));
             println!();
         }
         Ok(())
