@@ -269,6 +269,8 @@ pub struct History {
     pub forgets_early: bool,
     /// Whether a node has counted a doubt after a primary had failed. That excuses further counts, and no missing key.
     pub has_failover_doubts: bool,
+    /// Whether no region has waited for the replicas of another, so that a successor may lack forgotten deletes.
+    pub skips_replicas: bool,
     /// When all faults and shortages were over and all regions had caught up, if that is known.
     pub recovered: Option<Duration>,
     /// Regions that were removed for a while. The others forgot stamps without waiting for them.

@@ -79,7 +79,8 @@ impl World {
                 return Err(format!("not all regions are ready and complete: {}", world.describe_links()));
             }
             world.check_greatest()?;
-            world.check_low_lag(2)
+            // A relay does not vouch for what it has evicted. The later cut at rest checks its lag.
+            if world.regions[1].evicts() { Ok(()) } else { world.check_low_lag(2) }
         })?;
         self.cut_link = None;
         Ok(())

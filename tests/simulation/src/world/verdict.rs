@@ -280,6 +280,7 @@ impl World {
             has_older_peer: self.options.has_older_peer,
             forgets_early,
             has_failover_doubts: self.regions.iter().any(|region| region.reasons.has_failover_doubts),
+            skips_replicas: self.journal.skips_replicas,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
             absence: regions().last().zip(self.absence.clone()).map(|((place, _), time)| (place, time)),
             joined: regions().last().zip(self.joined).map(|((place, _), at)| (place, at)),

@@ -14,7 +14,7 @@ pub(in crate::world) const BATCH_BYTES: usize = 1_024;
 /// How much larger a batch may be, because of what its region has seen, and of its last run. That may be all of a slot,
 /// with about 100 keys.
 const BATCH_MORE: usize = 6 * 1_024;
-/// The same in a world with collections, where the last run has a piece of each large one in its slot.
+/// The same in a world with collections or patterns, where the last run has a piece of each one in its slot.
 const PIECES_MORE: usize = 64 * 1_024;
 
 impl World {
@@ -22,7 +22,7 @@ impl World {
         let streams = self.outgoing.values().map(|end| &end.stream.sender);
         let branches = self.splits.values().flat_map(|split| split.split.branches().map(Branch::sender));
         let mut in_flight = streams.chain(branches).map(|sender| (sender.in_flight_bytes(), sender.newest_bytes()));
-        let more = if self.options.has_collections { PIECES_MORE } else { BATCH_MORE };
+        let more = if self.options.has_collections || self.options.has_patterns { PIECES_MORE } else { BATCH_MORE };
         // A batch may have a section of each of the two stripes before its body, and each is like two batches.
         let more = if self.options.has_sections { more + 2 * (2 * BATCH_BYTES + more) } else { more };
         let [window, more] = [WINDOW_BYTES, more].map(|bytes| self.options.crowded(bytes));
