@@ -42,7 +42,7 @@
 //! # When the base goes back
 //! It is always safe to claim less than has arrived; the cost is extra scans. Two events lower the base: a region is
 //! added, since it may have records of an earlier membership that were never sent
-//! ([`Matrix::set_member`](super::frontier::Matrix::set_member)); and an incarnation is born under the base, as after
+//! ([`Matrix::set_member`](super::Matrix::set_member)); and an incarnation is born under the base, as after
 //! restamping. If a region is cut off for long while others restart, no round completes. Then the oldest incarnations
 //! beyond [`Forgetting::incarnations_bound`] are removed from the list without a rise of the base.
 //!

@@ -3,9 +3,9 @@
 mod column;
 pub(super) mod doubt;
 mod floor;
-mod frontier;
 pub(super) mod incarnations;
 mod known;
+mod matrix;
 mod relayed;
 mod seen;
 mod succession;
@@ -13,8 +13,8 @@ mod traces;
 
 pub use self::{
     doubt::Forgotten,
-    frontier::{Claim, Matrix},
     incarnations::Forgetting,
+    matrix::{Claim, Matrix},
     seen::{Seen, SeenTable},
     succession::Succession,
     traces::are_traces,

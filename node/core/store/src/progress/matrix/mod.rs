@@ -1,9 +1,6 @@
-//! The frontier: the time up to which every region is known to have seen every origin.
+//! The matrix: which origins speak for the slots of each region, and what they have reported to have seen.
 //!
-//! The speaker for a slot of a region reports what it has `seen` there: the least over its slots. These rows form a
-//! matrix. Its least entry is a time that every region has passed, for the writes of every origin. Up to that time
-//! forgetting is free: no record that old is still in transit. The frontier only affects cost. If it were computed too
-//! high, the floor would still keep every forgotten value from coming back.
+//! The frontier follows from it, and so do the rounds after which incarnations are forgotten.
 //!
 //! # Speakers
 //! An origin *speaks* for a slot while it may still issue stamps there. In a region of one node, the newest incarnation
@@ -14,16 +11,11 @@
 //!
 //! An origin has a *birth*: a time below all its stamps. Up to its birth it is trivially seen everywhere, so a restart
 //! of a region under a new incarnation does not pull the frontier, or any `seen`, back to zero.
-//!
-//! # What holds the frontier back
-//! - A speaker that never reported, and a slot without a speaker: nothing is known there. A report counts for the
-//!   speakers whose slots it covers.
-//! - A speaker's replica that lacks what the speaker reports: it may be promoted.
-//! - A silent origin, as long as regions disagree on it and their rows can be compared, which is the case between
-//!   regions of one node. A row that does not list the origin agrees as far as its base goes. The rows of several
-//!   primaries are about different slots and do not show in which of them the regions agree. There a silent origin does
-//!   not hold the frontier back. Its successor does, until each row has seen it beyond its birth: a primary sends the
-//!   records of its predecessors before its own watermark.
+
+mod frontier;
+mod rounds;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,10 +23,11 @@ use std::{
 };
 
 use clock::{Incarnation, Origin, RegionId, Time};
-use node_protocol::slot::{SLOTS, Slot, SlotSet};
+use node_protocol::slot::{Slot, SlotSet};
 
+use self::rounds::Round;
 use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
-use crate::{limits::CONFIRMING_LAG_MAX, records::bit};
+use crate::records::bit;
 
 /// The slots that an origin claims to speak for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,16 +66,6 @@ pub struct Matrix {
     /// If set, the base must go back to this time at most: unlisted origins may have records above it that are missing
     /// here.
     doubt: Option<Time>,
-}
-
-/// A round of reports, after which incarnations may be forgotten. See the documentation of
-/// [`incarnations`](super::incarnations).
-#[derive(Clone, Debug)]
-struct Round {
-    /// The frontier at the beginning, less the distance that the base keeps from it.
-    until: Time,
-    /// The watermarks of all origins that spoke at the beginning, as they had reported them.
-    marks: BTreeMap<Origin, Time>,
 }
 
 /// An origin that speaks.
@@ -294,37 +277,6 @@ impl Matrix {
         self.idle.retain(|origin, _| self.births.contains_key(origin));
     }
 
-    /// Continues the round after which incarnations that are over may be forgotten. `seen` is what the node that stamps
-    /// as `own` has seen in all slots. When a round is complete, returns the time up to which everything has arrived
-    /// there.
-    pub(crate) fn poll_round(&mut self, own: Origin, seen: &Seen, frontier: Time) -> Option<Time> {
-        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
-        let others: Vec<(Origin, &Speaker)> =
-            others.flat_map(|(_, speakers)| speakers).map(|(origin, speaker)| (*origin, speaker)).collect();
-        let until = frontier.before(self.forgetting.after);
-        if !self.forgetting.waits_for_round {
-            return Some(until);
-        }
-        let round =
-            self.round.as_ref().filter(|round| others.iter().all(|(origin, _)| round.marks.contains_key(origin)));
-        let is_past =
-            |round: &&Round, of: Origin, seen: &Seen| round.marks.get(&of).is_some_and(|mark| seen.at(of) > *mark);
-        let through = round.filter(|round| {
-            others.iter().all(|(origin, speaker)| is_past(round, *origin, seen) && is_past(round, own, &speaker.seen))
-        });
-        let through = through.map(|round| round.until);
-        if through.is_some() || round.is_none() {
-            let knows = |(origin, speaker): &(Origin, &Speaker)| {
-                let mut foreign = self.live_origins().filter(|other| other.region() != origin.region());
-                foreign.all(|other| speaker.seen.listed(other).is_some_and(|time| time > Time::ZERO))
-            };
-            let marks = others.iter().map(|(origin, speaker)| (*origin, speaker.seen.at(*origin)));
-            let marks = marks.chain([(own, seen.at(own))]).collect();
-            self.round = others.iter().all(knows).then_some(Round { until, marks });
-        }
-        through
-    }
-
     /// Returns the latest report of a speaker.
     pub fn reported(&self, origin: Origin) -> Option<&Seen> {
         self.regions.get(&origin.region())?.get(&origin).map(|speaker| &speaker.seen)
@@ -451,84 +403,9 @@ impl Matrix {
         self.regions.values().flat_map(|region| region.keys().copied())
     }
 
-    /// Returns the frontier of the slots `owned` (`None` means all). `own_seen` is what this node has seen of them,
-    /// including the watermark of its own origin.
-    pub fn frontier(&self, own_seen: &Seen, owned: Option<&SlotSet>) -> Time {
-        if !self.regions.keys().all(|region| self.is_spoken_for(*region, owned)) {
-            return Time::ZERO;
-        }
-        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
-        let births = self.live_births();
-        // Each row with the slots that it is about.
-        let own_row = (joined(own_seen, &births), owned.cloned().unwrap_or_else(SlotSet::all));
-        let reported = others.flat_map(|(_, speakers)| speakers.values());
-        let reported = reported.map(|speaker| (joined(&speaker.seen, &births), speaker.slots.intersection(&own_row.1)));
-        let reported: Vec<_> = reported.collect();
-        let rows: Vec<_> = std::iter::once(own_row).chain(reported).collect();
-        let is_comparable = self.is_of_single_nodes(owned);
-        let mut all = Seen::new();
-        rows.iter().for_each(|(seen, _)| all.join(seen));
-        let mut frontier = None;
-        for (origin, _) in all.iter() {
-            // A row says nothing about an origin that speaks for none of its slots.
-            let spoken_for = self.spoken_for(origin);
-            let is_about = |slots: &SlotSet| spoken_for.is_none_or(|of| of.meets(slots));
-            let about = rows.iter().filter(|(_, slots)| is_about(slots)).map(|(seen, _)| seen);
-            // Rows that do not list a silent origin have seen everything of it that the other rows list.
-            let listed =
-                spoken_for.is_none().then(|| about.clone().filter_map(|seen| seen.listed(origin)).max()).flatten();
-            let times = about.map(|seen| listed.map_or(seen.at(origin), |listed| seen.at(origin).min(listed)));
-            // A row with the end of time is from a node that has not heard yet that the origin has taken one of its slots.
-            let is_unaware = |time: &Time| *time == Time::MAX && spoken_for.is_some();
-            let times: Vec<_> = times.map(|time| if is_unaware(&time) { Time::ZERO } else { time }).collect();
-            let (Some(least), Some(most)) = (times.iter().min().copied(), times.iter().max().copied()) else {
-                continue;
-            };
-            // A row that has not seen a speaker beyond its birth may lack records of the predecessor.
-            if !is_comparable && spoken_for.is_some() && least <= self.birth(origin) {
-                return Time::ZERO;
-            }
-            if self.is_live(origin) || is_comparable && least != most {
-                frontier = Some(frontier.map_or(least, |frontier: Time| frontier.min(least)));
-            }
-        }
-        let speakers = self.regions.values().flat_map(BTreeMap::values);
-        let sharing = speakers.filter(|speaker| owned.is_none_or(|owned| speaker.slots.meets(owned)));
-        sharing.map(|speaker| speaker.replicated).fold(frontier.unwrap_or(Time::ZERO), Time::min)
-    }
-
-    /// Returns how far the other regions have seen `origin` in all of `slots`, without those that are far behind the
-    /// first. Returns `None` unless such a region, or a replica, holds the `frontier` back.
-    pub(crate) fn confirmed(&self, origin: Origin, slots: &SlotSet, frontier: Time) -> Option<Time> {
-        let times = || self.seen_abroad(origin, slots).map(|(_, time)| time).filter(|time| *time < Time::MAX);
-        let least = times().max()?.before(CONFIRMING_LAG_MAX);
-        let near = || times().filter(|time| *time >= least);
-        near().min().filter(|_| frontier < least || near().count() < self.peers().count_ones() as usize)
-    }
-
-    /// Returns the other regions, and how far each is known to have seen `origin` in all of `slots`.
-    pub fn seen_abroad(&self, origin: Origin, slots: &SlotSet) -> impl Iterator<Item = (RegionId, Time)> {
-        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
-        others.filter(move |(region, _)| self.is_spoken_for(**region, Some(slots))).map(move |(region, speakers)| {
-            let reports = speakers.values().filter(|speaker| speaker.slots.meets(slots));
-            // A speaker that reports the end of time does not know yet that it shares slots with the origin.
-            let seen = reports.map(|speaker| Some(speaker.seen.at(origin)).filter(|time| *time < Time::MAX));
-            (*region, seen.map(Option::unwrap_or_default).min().unwrap_or(Time::MAX))
-        })
-    }
-
     /// Returns the latest time at which an origin has reported although it had no slots left; zero if it never has.
     pub fn idle_until(&self, origin: Origin) -> Time {
         self.idle.get(&origin).copied().unwrap_or_default()
-    }
-
-    /// Returns whether the rows of all regions are about all slots, as far as is known.
-    fn is_of_single_nodes(&self, owned: Option<&SlotSet>) -> bool {
-        let is_all = |slots: &SlotSet| slots.len() == usize::from(SLOTS);
-        let is_one = |speakers: &BTreeMap<_, Speaker>| {
-            speakers.len() == 1 && speakers.values().all(|speaker| is_all(&speaker.slots))
-        };
-        owned.is_none_or(is_all) && self.regions.values().all(is_one)
     }
 
     /// Returns whether every one of these slots (`None` means all) has a speaker in a region.
@@ -571,221 +448,4 @@ fn settle(region: &mut BTreeMap<Origin, Speaker>) {
         }
         !speaker.slots.is_empty()
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use clock::{Incarnation, Origin, RegionId, Time};
-    use node_protocol::slot::{Slot, SlotRange, SlotSet};
-
-    use super::{Claim, Matrix};
-    use crate::Seen;
-
-    fn region(id: u8) -> RegionId {
-        RegionId::new(id).unwrap()
-    }
-
-    fn origin(id: u8, incarnation: u16) -> Origin {
-        Origin::new(region(id), Incarnation::new(incarnation))
-    }
-
-    fn seen(pairs: &[(Origin, u64)]) -> Seen {
-        pairs.iter().map(|(origin, time)| (*origin, Time::from_ntp64(*time))).collect()
-    }
-
-    fn two_regions() -> Matrix {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
-        matrix
-    }
-
-    #[test]
-    fn frontier_of_a_single_region_is_its_own_watermark() {
-        let matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), []);
-        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(50));
-    }
-
-    #[test]
-    fn frontier_is_the_least_of_all_rows_and_origins() {
-        let mut matrix = two_regions();
-        matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 30), (origin(2, 0), 60)]));
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 40)]);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
-    }
-
-    #[test]
-    fn region_that_never_spoke_holds_the_frontier_at_zero() {
-        let matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::ZERO);
-    }
-
-    #[test]
-    fn silent_origin_counts_until_all_regions_agree_on_it() {
-        let mut matrix = two_regions();
-        assert!(matrix.announce(origin(2, 1), Time::from_ntp64(45), &Claim::all()));
-        assert!(!matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all()));
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 40), (origin(2, 1), 55)]);
-        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48), (origin(2, 0), 20), (origin(2, 1), 60)]));
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(20));
-        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48), (origin(2, 0), 40), (origin(2, 1), 60)]));
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(48));
-    }
-
-    #[test]
-    fn new_incarnation_is_seen_up_to_its_birth() {
-        let mut matrix = two_regions();
-        matrix.announce(origin(2, 1), Time::from_ntp64(45), &Claim::all());
-        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48)]));
-        let own = seen(&[(origin(1, 0), 50)]);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(45));
-    }
-
-    #[test]
-    fn removed_region_does_not_hold_the_frontier_back() {
-        let mut matrix = two_regions();
-        let own = seen(&[(origin(1, 0), 50)]);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(1));
-        matrix.set_member(region(2), false);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(50));
-    }
-
-    #[test]
-    fn removed_region_with_a_known_incarnation_stays_known() {
-        let mut matrix = two_regions();
-        matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
-        matrix.set_member(region(2), false);
-        assert!(matrix.has_left(region(2)) && matrix.knows(region(2)));
-        assert!(!matrix.knows(region(3)));
-    }
-
-    #[test]
-    fn returning_region_speaks_only_in_a_younger_incarnation() {
-        let mut matrix = two_regions();
-        matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
-        assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
-        matrix.set_member(region(2), false);
-        assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
-        matrix.set_member(region(2), true);
-        matrix.retire(region(2), Incarnation::new(4));
-        // A newly founded region counts its incarnations from the first again, and its epoch may be anything.
-        for incarnation in [0, 4] {
-            assert!(!matrix.announce(origin(2, incarnation), Time::from_ntp64(9), &claim(99, 0..16_384)));
-        }
-        assert!(matrix.announce(origin(2, 5), Time::from_ntp64(9), &claim(1, 0..16_384)));
-        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(1), "no report yet");
-    }
-
-    fn slots(numbers: std::ops::Range<u16>) -> SlotSet {
-        SlotRange::new(numbers).unwrap().iter().collect()
-    }
-
-    fn claim(epoch: u64, numbers: std::ops::Range<u16>) -> Claim {
-        Claim { epoch, slots: slots(numbers).into() }
-    }
-
-    fn spoken_for(matrix: &Matrix, origin: Origin) -> Option<&SlotSet> {
-        matrix.spoken_for(origin).map(|slots| &**slots)
-    }
-
-    #[test]
-    fn younger_of_two_claims_to_a_slot_holds_in_either_order() {
-        let claims = [(origin(2, 1), claim(5, 0..200)), (origin(2, 2), claim(9, 100..300))];
-        for order in [[0, 1], [1, 0]] {
-            let mut matrix = two_regions();
-            for index in order {
-                let (origin, claim) = &claims[index];
-                assert!(matrix.announce(*origin, Time::from_ntp64(7), claim));
-            }
-            assert_eq!(spoken_for(&matrix, origin(2, 1)), Some(&slots(0..100)));
-            assert_eq!(spoken_for(&matrix, origin(2, 2)), Some(&slots(100..300)));
-            // The region had one node before.
-            assert!(matrix.speaks(origin(2, 0), Slot::new(300).unwrap()));
-            assert!(matrix.has_ended(origin(2, 0), Slot::new(299).unwrap()));
-            assert!(!matrix.announce(origin(2, 3), Time::from_ntp64(7), &claim(4, 120..130)));
-            assert!(matrix.announce(origin(2, 2), Time::from_ntp64(7), &claim(8, 0..300)));
-            assert_eq!(spoken_for(&matrix, origin(2, 2)), Some(&slots(100..300)));
-        }
-    }
-
-    #[test]
-    fn slot_without_a_speaker_holds_back_the_frontier_of_its_owner() {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(5, 0..200));
-        let row = seen(&[(origin(1, 0), 30), (origin(2, 1), 60)]);
-        matrix.report(origin(2, 1), &row);
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 40)]);
-        assert_eq!(matrix.frontier(&own, Some(&slots(50..200))), Time::from_ntp64(30));
-        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO);
-        matrix.announce(origin(2, 2), Time::from_ntp64(20), &claim(6, 200..300));
-        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO, "no report yet");
-    }
-
-    #[test]
-    fn row_says_nothing_about_speakers_for_other_slots() {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        // The primaries of a region hear nothing of each other, since they own different slots.
-        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
-            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
-            matrix.report(origin(2, incarnation), &seen(&[(origin(1, 0), 30), (origin(2, incarnation), 60)]));
-        }
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55), (origin(2, 2), 55)]);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
-    }
-
-    #[test]
-    fn report_does_not_count_for_slots_claimed_later() {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        let row = seen(&[(origin(1, 0), 30), (origin(2, 1), 60)]);
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55)]);
-        for (epoch, numbers) in [(5, 0..200), (6, 0..300)] {
-            matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(epoch, numbers.clone()));
-            assert_eq!(matrix.frontier(&own, Some(&slots(numbers.clone()))), Time::ZERO);
-            matrix.report(origin(2, 1), &row);
-            assert_eq!(matrix.frontier(&own, Some(&slots(numbers))), Time::from_ntp64(30));
-        }
-        matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(7, 0..100));
-        assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(30), "covered as well");
-    }
-
-    #[test]
-    fn primary_that_has_not_heard_of_a_slot_move_holds_the_frontier_of_the_new_owner_back() {
-        let (mut matrix, own) = (two_regions(), seen(&[(origin(1, 0), 50), (origin(2, 0), 55)]));
-        for (reported, frontier) in [(u64::MAX, 0), (45, 45)] {
-            matrix.report(origin(2, 0), &seen(&[(origin(1, 0), reported), (origin(2, 0), 60)]));
-            assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(frontier));
-        }
-    }
-
-    #[test]
-    fn other_primaries_of_the_own_region_do_not_hold_the_frontier_back() {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
-        matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 30), (origin(1, 1), 40), (origin(2, 0), 60)]));
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 55)]);
-        assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(30));
-    }
-
-    #[test]
-    fn silent_origin_does_not_hold_the_frontier_back_between_several_primaries() {
-        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
-            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
-            let dead = u64::from(incarnation) * 10;
-            let row = [(origin(1, 0), 30), (origin(2, 0), dead), (origin(2, 1), 60), (origin(2, 2), 60)];
-            matrix.report(origin(2, incarnation), &seen(&row));
-        }
-        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 20), (origin(2, 1), 55), (origin(2, 2), 55)]);
-        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
-    }
-
-    #[test]
-    fn successor_holds_the_frontier_back_until_it_is_seen_beyond_its_birth() {
-        let mut matrix = Matrix::new(origin(1, 1), Time::from_ntp64(40), [region(2)]);
-        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
-        let (own, owned) = (seen(&[(origin(1, 0), 39), (origin(1, 1), 50), (origin(2, 0), 55)]), slots(0..100));
-        for (successor, frontier) in [(40, 0), (45, 45)] {
-            matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 10), (origin(1, 1), successor), (origin(2, 0), 60)]));
-            assert_eq!(matrix.frontier(&own, Some(&owned)), Time::from_ntp64(frontier));
-        }
-    }
 }
