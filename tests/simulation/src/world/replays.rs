@@ -7,7 +7,8 @@
 //! *Items* can be applied twice. A node may still be applying a batch when a new connection has already replaced the
 //! old one. So from time to time everything that arrived on a connection since its welcome is applied again, in the
 //! same order, at any later moment. This is valid as long as the node lives and owns the same slots, because a stream
-//! ends as soon as it does not.
+//! ends as soon as it does not. A removal ends the streams of its region, too. So the additions that a full node has
+//! passed over cannot come afterwards.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,7 +27,7 @@ use node_store::{Changes, FeedItem, Intake, Seen};
 use rand::RngExt;
 use sim_wan::model::ConnectionId;
 
-use super::{EndId, Event, World};
+use super::{EndId, Event, World, pressure::Pressure};
 use crate::{Broken, parcel::Parcel, region::Process};
 
 /// The pause between two replays.
@@ -110,7 +111,8 @@ impl World {
         let heard = all[self.random.random_range(0..all.len())];
         let (region, index) = heard.at;
         let process = &self.regions[region].processes[index];
-        if !heard.is_valid(process) {
+        let may_be_new = self.regions[region].make.pressure.is_some_and(Pressure::fills);
+        if !heard.is_valid(process) || may_be_new && process.store.matrix().has_left(heard.from) {
             return;
         }
         let (now, count) = (process.clock.at(self.now), heard.parcels.len());
