@@ -34,7 +34,13 @@ impl Knowledge {
 
     /// Returns whether what a slot has forgotten may have ended writes that it has not had.
     pub(crate) fn has_forgotten_early(&self, slot: Slot) -> bool {
-        self.traces(slot).is_some() || self.floor_parts(slot).untraced().early > Time::ZERO
+        self.traces(slot).is_some() || self.was_early && self.floor_parts(slot).untraced().early > Time::ZERO
+    }
+
+    /// Notes that a slot has forgotten something early up to a time, and has kept no trace.
+    pub(super) fn note_untraced_early(&mut self, slot: Slot, time: Time) {
+        self.was_early |= time > Time::ZERO;
+        self.floor_mut(slot).note_untraced_early(time);
     }
 
     /// Returns the time up to which a key is in doubt, if it comes from a node that has `seen` this.
@@ -127,7 +133,7 @@ impl Knowledge {
     pub(crate) fn inherit_untraced(&mut self, slot: Slot, forgotten: &Forgotten, floor: Stamp) {
         self.note_untraced(slot, floor);
         if forgotten.is_early() || forgotten.regions == u64::MAX {
-            self.floor_mut(slot).note_untraced_early(floor.time);
+            self.note_untraced_early(slot, floor.time);
         }
     }
 

@@ -69,6 +69,8 @@ pub(crate) struct Knowledge {
     absent: SeenTable,
     coverage: Coverage,
     floors: Box<[FloorParts]>,
+    /// Whether any of them ever had an early part. Each piece that is sent asks for that, and they are seldom cached.
+    was_early: bool,
     /// The latest forgotten stamps of each slot: see [`doubt`](crate::progress::doubt).
     forgotten: SeenTable,
     traces: SlotTraces,
@@ -91,6 +93,7 @@ impl Knowledge {
             absent: SeenTable::new(slots.clone()),
             coverage: Coverage::new(&slots),
             floors: vec![FloorParts::NONE; slots.count()].into(),
+            was_early: false,
             forgotten: SeenTable::new(slots.clone()),
             traces: SlotTraces::default(),
             lists: Lists::default(),

@@ -77,7 +77,7 @@ impl Knowledge {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
             self.note_lost(slot, self.floor_parts(slot).lost(), false);
             self.floor_mut(slot).note_untraced(stamp);
-            return self.floor_mut(slot).note_untraced_early(stamp.time);
+            return self.note_untraced_early(slot, stamp.time);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
         let traces = traces.iter().map(|trace| if are_wrong { trace.of_member(b"other") } else { *trace });
@@ -92,7 +92,7 @@ impl Knowledge {
         } else {
             self.floor_mut(slot).note_untraced(told.untraced.stamp);
         }
-        self.floor_mut(slot).note_untraced_early(told.untraced.early);
+        self.note_untraced_early(slot, told.untraced.early);
         if told.traces.is_empty() {
             return false;
         }
@@ -162,7 +162,7 @@ impl Knowledge {
             let Some(slot) = largest else { return };
             if !self.change_traces(slot, Traces::coarsen) {
                 let latest = self.drop_traces(slot);
-                self.floor_mut(slot).note_untraced_early(latest);
+                self.note_untraced_early(slot, latest);
             }
         }
     }
