@@ -407,8 +407,13 @@ impl Stripe {
     ) -> Result<Handle, HeapFull> {
         if let (Some(handle), Kind::Value, State::Value { bytes, expiry }) = (found, kind, record.state)
             && !self.flushes.is_sweeping()
-            && entry::replace_in_place::<true>(&mut self.heap, handle, record.stamp, bytes, expiry)
+            && let Some(before) =
+                entry::replace_collection_in_place(&mut self.heap, handle, record.stamp, bytes, expiry)
         {
+            if before != bytes.len() {
+                *self.census.of_size(before) -= 1;
+                *self.census.of_size(bytes.len()) += 1;
+            }
             self.note_change_at(at, handle);
             used.into_iter().for_each(|now| _ = self.touch(handle, now));
             return Ok(handle);
@@ -416,7 +421,7 @@ impl Stripe {
         self.write_anew(at, found, record, kind, used)
     }
 
-    /// The rest of [`write_collection`](Self::write_collection), for an entry that changes its size or its kind.
+    /// The rest of [`write_collection`](Self::write_collection), for an entry that changes its block, its header or its kind.
     #[inline(never)]
     fn write_anew(
         &mut self,

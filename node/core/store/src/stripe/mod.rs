@@ -338,7 +338,7 @@ impl Stripe {
         expiry: Option<Expiry>,
         now: Time,
     ) -> bool {
-        let replaced = entry::replace_in_place::<false>(&mut self.heap, handle, stamp, value, expiry);
+        let replaced = entry::replace_in_place(&mut self.heap, handle, stamp, value, expiry);
         if replaced {
             self.note_change_at(at, handle);
             // Neither the census nor the memory accounting changes.

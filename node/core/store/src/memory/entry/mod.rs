@@ -32,8 +32,8 @@ use clock::{Origin, Stamp, Time};
 
 pub use self::write::BufferedValue;
 pub(crate) use self::write::{
-    adopt, replace, replace_by_partial, replace_in_place, restamp_in_place, set_end, set_end_stamp, set_stamp, store,
-    store_collection, store_copy, store_fill, store_partial, touch, value_mut,
+    adopt, replace, replace_by_partial, replace_collection_in_place, replace_in_place, restamp_in_place, set_end,
+    set_end_stamp, set_stamp, store, store_collection, store_copy, store_fill, store_partial, touch, value_mut,
 };
 use super::heap::{Handle, Heap};
 use crate::{

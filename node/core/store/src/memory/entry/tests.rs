@@ -25,7 +25,7 @@ proptest! {
         for [step, time, end] in steps {
             let (next, end) = (stamp(Time::from_unix_ms(TIMES[time]).ntp64()), Some(Expiry::at_unix_ms(TIMES[end])));
             match step {
-                0 if replace_in_place::<false>(&mut heap, handle, next, b"value", end) => (life, expiry) = (next, end),
+                0 if replace_in_place(&mut heap, handle, next, b"value", end) => (life, expiry) = (next, end),
                 1 if restamp_in_place(&mut heap, handle, next, 5) => life = next,
                 2 => (handle, life) = (set_stamp(&mut heap, handle, next), next),
                 3 => (handle, expiry) = (set_end(&mut heap, handle, End { expiry: end, stamp: next }).unwrap(), end),
@@ -77,7 +77,7 @@ proptest! {
         let record = Record { key: b"k", stamp: stamp(1), state: State::Value { bytes: &old, expiry: before } };
         let next = Record { key: b"k", stamp: stamp(2), state: State::Value { bytes: &new, expiry: after } };
         let handle = store(&mut heap, &record, 5).unwrap();
-        let replaced = replace_in_place::<false>(&mut heap, handle, stamp(2), &new, after);
+        let replaced = replace_in_place(&mut heap, handle, stamp(2), &new, after);
         prop_assert_eq!(replaced, lengths[0] == lengths[1] && before.is_some() == after.is_some());
         prop_assert_eq!(Entry::at(&heap, handle).record(), if replaced { next } else { record });
         prop_assert_eq!(Entry::at(&heap, handle).access(), 5);

@@ -196,9 +196,9 @@ fn put(heap: &mut Heap, handle: Handle, layout: &Layout, record: &Record<'_>, ac
 }
 
 /// Overwrites a value with one of the same length if the header keeps its length. Otherwise returns `false` and does
-/// nothing. Both are collections, or both are strings.
+/// nothing. Both are strings.
 #[inline]
-pub(crate) fn replace_in_place<const IS_COLLECTION: bool>(
+pub(crate) fn replace_in_place(
     heap: &mut Heap,
     handle: Handle,
     stamp: Stamp,
@@ -207,13 +207,38 @@ pub(crate) fn replace_in_place<const IS_COLLECTION: bool>(
 ) -> bool {
     let block = heap.bytes_mut(handle);
     let entry = Entry(block);
-    if !entry.has_shape_of(value.len(), expiry.is_some(), IS_COLLECTION) || !entry.can_hold(stamp, expiry) {
+    if !entry.has_shape_of(value.len(), expiry.is_some(), false) || !entry.can_hold(stamp, expiry) {
         return false;
     }
     let (key, _, end) = entry.lengths();
     write_life(block, stamp, expiry);
     block[end + key..][..value.len()].copy_from_slice(value);
     true
+}
+
+/// As [`replace_in_place`], for two collections. The length may change if the block [still fits](store_collection).
+/// Returns the former length.
+#[inline]
+pub(crate) fn replace_collection_in_place(
+    heap: &mut Heap,
+    handle: Handle,
+    stamp: Stamp,
+    value: &[u8],
+    expiry: Option<Expiry>,
+) -> Option<usize> {
+    let (room, block) = (heap.block_size(handle), heap.bytes_mut(handle));
+    let (entry, length) = (Entry(block), value.len());
+    let (key, before, end) = entry.lengths();
+    (entry.has_shape_of(before, expiry.is_some(), true) && entry.can_hold(stamp, expiry)).then_some(())?;
+    if length != before {
+        let is_narrow = block[0] & WIDE == 0 && length < 1 << (u16::BITS - NARROW_KEY_BITS);
+        let unused = room.checked_sub(end + key + length)?;
+        (is_narrow && !handle.is_large() && unused <= COLLECTION_SLACK_BYTES).then_some(())?;
+        write_narrow_lengths(block, key, length);
+    }
+    write_life(block, stamp, expiry);
+    block[end + key..][..length].copy_from_slice(value);
+    Some(before)
 }
 
 /// Replaces the 24 bits that eviction keeps by the result of `after`. Returns the entry.
@@ -340,8 +365,7 @@ impl Layout {
         write_access(block, access);
         write_life(block, record.stamp, self.expiry);
         if self.flags & WIDE == 0 {
-            let both = (value.len() << NARROW_KEY_BITS | record.key.len()) as u16;
-            block[LENGTHS..NARROW_END].copy_from_slice(&both.to_le_bytes());
+            write_narrow_lengths(block, record.key.len(), value.len());
         } else {
             // Keys and values are bounded far below 4 GiB before they get here.
             block[LENGTHS..LENGTHS + 4].copy_from_slice(&(record.key.len() as u32).to_le_bytes());
@@ -362,6 +386,11 @@ const fn value_of<'r>(record: &Record<'r>) -> &'r [u8] {
         State::Value { bytes, .. } => bytes,
         State::Tombstone | State::Evicted => &[],
     }
+}
+
+#[inline(always)]
+fn write_narrow_lengths(block: &mut [u8], key: usize, value: usize) {
+    block[LENGTHS..NARROW_END].copy_from_slice(&((value << NARROW_KEY_BITS | key) as u16).to_le_bytes());
 }
 
 #[inline]
