@@ -15,13 +15,16 @@ const RIGHT: u128 = 0x80;
 const INDEX_BITS: u32 = 40;
 const LONG_INDEX: u8 = 0xf0;
 
-/// The name of a member.
+/// The name of a member. The tag fills a word, since a copy from an odd offset stalls the processor.
 #[derive(Clone, Copy, Debug)]
+#[repr(u64)]
 pub enum Name<'a> {
     /// Any bytes.
     Bytes(&'a [u8]),
-    /// The position that a [`Push`] gives, and its length. The padding of a left position is inverted too.
-    Pushed([u8; 16], u8),
+    /// The position that a [`Push`] gives, in the first 12 bytes. The padding of a left position is inverted too.
+    Pushed([u8; 16]),
+    /// Such a position with a long index.
+    PushedLong([u8; 16]),
 }
 
 impl Deref for Name<'_> {
@@ -31,7 +34,8 @@ impl Deref for Name<'_> {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Bytes(bytes) => bytes,
-            Self::Pushed(bytes, length) => &bytes[..usize::from(*length)],
+            Self::Pushed(bytes) => &bytes[..12],
+            Self::PushedLong(bytes) => bytes,
         }
     }
 }
@@ -76,13 +80,14 @@ impl Push {
     #[inline]
     pub fn name(self) -> Name<'static> {
         let (number, is_long) = (self.on_the_right(), self.index >= LONG_INDEX.into());
-        Name::Pushed(if self.is_left { !number } else { number }.to_be_bytes(), if is_long { 16 } else { 12 })
+        let bytes = if self.is_left { !number } else { number }.to_be_bytes();
+        if is_long { Name::PushedLong(bytes) } else { Name::Pushed(bytes) }
     }
 
     /// Returns what a leaf stores instead of a name, if that follows from this stamp.
     #[inline]
     pub(super) fn code_of(name: Name<'_>, stamp: Stamp) -> Option<u64> {
-        let Name::Pushed([first, ..], _) = name else { return None };
+        let (Name::Pushed([first, ..]) | Name::PushedLong([first, ..])) = name else { return None };
         let is_left = u128::from(first) != RIGHT;
         Some(u64::from(index_in(turned(name, is_left), stamp)?) << 1 | u64::from(is_left))
     }
@@ -111,7 +116,7 @@ fn start_of(Stamp { time, origin }: Stamp) -> u128 {
 #[inline]
 fn turned(name: Name<'_>, is_left: bool) -> u128 {
     let number = u128::from_be_bytes(match name {
-        Name::Pushed(bytes, _) => bytes,
+        Name::Pushed(bytes) | Name::PushedLong(bytes) => bytes,
         Name::Bytes(bytes) => std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(u8::MAX * u8::from(is_left))),
     });
     if is_left { !number } else { number }

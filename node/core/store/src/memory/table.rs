@@ -124,7 +124,7 @@ impl SlotTable {
     #[inline]
     pub(crate) fn prefetch_buckets(&self, hash: KeyHash) {
         self.entries.prefetch(hash);
-        cpu::prefetch(&self.newest);
+        cpu::prefetch(&self.floor);
     }
 
     /// Returns the entry that most likely has this hash, without reading any.
