@@ -66,6 +66,16 @@ impl<'a> Cells<'a> {
         Some(Self { name, count, bytes: Cow::Borrowed(&all[..all.len() - bytes.0.len()]), newest, amount_at })
     }
 
+    /// Passes over so many cells.
+    #[inline(always)]
+    pub(super) fn skip(bytes: &mut Reader<'_>, count: usize) -> Option<()> {
+        for _ in 0..count {
+            bytes.skip_stamp()?;
+            bytes.counted()?;
+        }
+        Some(())
+    }
+
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }

@@ -8,7 +8,7 @@ use clock::{Stamp, Time};
 
 use super::{
     Collection, Content, Edit, Facts, Head, Merged, Shape, Sharing, Stored,
-    leaf::{self, Member},
+    leaf::{self, Leaf, Member},
     piece::Extent,
     put_small,
     tally::Tally,
@@ -17,7 +17,7 @@ use crate::{limits::PACKED_BYTES_MAX, types::sum::Amount};
 
 /// A complete counter that lies in its entry.
 pub(crate) struct Counter<'a> {
-    pub(crate) head: Head,
+    head: &'a mut Head,
     member: Member<'a>,
     stored: Stored<'a>,
 }
@@ -28,59 +28,61 @@ const FRONT: [u8; 3] = [Shape::Counter as u8, 1, 1];
 const LEAF_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
 
 impl<'a> Counter<'a> {
-    /// Reads a collection that readers see, if it is such a counter.
+    /// Reads a collection that readers see, if it is such a counter. Its head is read into an empty one.
     #[inline(always)]
-    pub(crate) fn of(stored: Stored<'a>) -> Option<Self> {
-        let leaf = stored.value.starts_with(&FRONT).then(|| stored.leaf()).filter(|it| it.0.len() <= LEAF_BYTES_MAX)?;
-        let mut counter = Self { head: Head::EMPTY, member: leaf.members().next()?, stored };
-        stored.read_head(&mut counter.head);
-        let head = &counter.head;
-        (head.dropped == Time::ZERO && head.lacks.0.is_empty() && !head.awaits_creation()).then_some(counter)
+    pub(crate) fn of(stored: Stored<'a>, head: &'a mut Head) -> Option<Self> {
+        let member = stored.value.starts_with(&FRONT).then(|| only_member(stored.leaf()))??;
+        stored.read_head(head);
+        let is_complete = head.dropped == Time::ZERO && head.lacks.0.is_empty() && !head.awaits_creation();
+        is_complete.then_some(Self { head, member, stored })
+    }
+
+    /// Returns whether the counter has taken note of a flush.
+    pub(crate) fn is_cleared_by(&self, flush: Stamp) -> bool {
+        flush <= self.head.cleared
     }
 
     /// Counts a client's increment, as [`Edit::add`] does. Appends the value of the entry to `out`, and returns the sum.
+    #[inline]
     pub(crate) fn add(
         &mut self,
         amount: &[u8],
-        times @ (stamp, _, settled): (Stamp, Time, Time),
+        times @ (stamp, now, settled): (Stamp, Time, Time),
         out: &mut Vec<u8>,
     ) -> Option<Amount> {
-        let mut tally = Tally::of(Some(self.member));
-        tally.add(Shape::Counter, amount, stamp, [settled, Time::ZERO])?;
-        let written = tally.write(Shape::Counter)?;
+        let written = Tally::count(Some(&self.member), Shape::Counter, amount, (stamp, now), [settled, Time::ZERO])?;
         let member = written.member(b"");
         let sum = member.value?;
         self.head.note_write(stamp);
         self.head.keep_expiry(stamp, true);
-        put_small(out, FRONT, &self.head, self.head.greatest());
+        put_small(out, FRONT, self.head, self.head.greatest());
         leaf::append_alone(out, &member);
         debug_assert!(self.is_result(member, |general| {
             let mut edit = Edit::new(general, Shape::Counter, times, Sharing::Regions, true).fetching(true);
             edit.add(b"", amount, sum);
             edit.finish()
         }));
-        Some(sum.into())
+        Some(Amount::from_slice(sum))
     }
 
     /// Merges a copy of the same counter that has all that is here, and further increments. Appends the value of the
-    /// entry to `out`.
+    /// entry to `out`, and notes the new writes in `merged`.
+    #[inline]
     pub(crate) fn follow<'f>(
         &mut self,
         piece: &Content<'_>,
         facts: impl FnOnce(&Head) -> Facts<'f>,
         out: &mut Vec<u8>,
-    ) -> Option<Merged> {
-        let (Some(member), None) = (piece.leaf.members().next(), piece.leaf.packed().nth(1)) else { return None };
-        let (head, sent) = (&mut self.head, &piece.head);
+        merged: &mut Merged,
+    ) -> Option<()> {
+        let (member, head, sent) = (only_member(piece.leaf)?, &mut *self.head, &piece.head);
         let is_copy = matches!(piece.extent, Extent::Whole { to: None, .. }) && piece.begins_copy();
-        let is_live = member.name.is_empty() && member.value.is_some() && piece.leaf.0.len() <= LEAF_BYTES_MAX;
+        let is_live = member.name.is_empty() && member.value.is_some();
         let is_in_doubt = || sent.gone > head.cleared && self.member.oldest().time <= sent.gone.time;
-        if !(is_copy && is_live && head.is_continued_by(sent)) || is_in_doubt() {
+        if !(is_copy && is_live && sent.top > self.stored.greatest && head.is_continued_by(sent)) || is_in_doubt() {
             return None;
         }
-        let writes = Tally::growth(self.member, member, head.cleared.max(head.gone))?;
-        let mut merged = Merged { has_changed: true, ..Merged::default() };
-        for write in writes {
+        for &write in &Tally::growth(&self.member, &member, head.cleared.max(head.gone))? {
             head.note(write);
             merged.note(write);
         }
@@ -94,7 +96,7 @@ impl<'a> Counter<'a> {
             let asks_more = full.is_regained || full.is_missed || full.wants_copy || full.conflict.is_some();
             full.stamps == merged.stamps && !asks_more
         }));
-        Some(merged)
+        Some(())
     }
 
     /// Returns whether a `step` succeeds on the stored collection, and leaves this head and this member.
@@ -102,17 +104,16 @@ impl<'a> Counter<'a> {
         let mut general = Collection::new();
         general.load(self.stored);
         let is_same = |it: Member<'_>| (it.value, it.stamp, it.tally) == (member.value, member.stamp, member.tally);
-        step(&mut general) && general.head == self.head && general.members.view().member(b"").is_some_and(is_same)
+        step(&mut general) && general.head == *self.head && general.members.view().member(b"").is_some_and(is_same)
     }
 }
 
 impl Head {
-    /// Returns whether the head of a whole copy only names later writes, and has ended nothing more.
+    /// Returns whether the head of a later copy only names further writes, and has ended nothing more.
     #[inline]
     fn is_continued_by(&self, sent: &Self) -> bool {
         let kept = |head: &Self| head.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp);
-        sent.top > self.greatest()
-            && (sent.cleared, sent.born, sent.named) == (self.cleared, self.born, self.named)
+        (sent.cleared, sent.born, sent.named) == (self.cleared, self.born, self.named)
             && (sent.expiry, sent.expiry_stamp, sent.extended) == (self.expiry, self.expiry_stamp, self.extended)
             && (sent.kept == self.kept
                 || kept(sent) > kept(self).max(self.gone).max(self.cleared).max(self.expiry_stamp))
@@ -121,4 +122,11 @@ impl Head {
             && self.latest.iter().all(|write| sent.latest.covers(write))
             && self.end().is_none_or(|end| end >= self.named)
     }
+}
+
+/// Returns the member of a short leaf that has only one.
+#[inline(always)]
+fn only_member(leaf: Leaf<'_>) -> Option<Member<'_>> {
+    let packed = leaf.packed().next().filter(|it| it.span.end == leaf.0.len() && it.span.end <= LEAF_BYTES_MAX)?;
+    Some(leaf.unpack(&packed))
 }

@@ -278,15 +278,8 @@ impl<'e> Edit<'e> {
         self.begin_put();
         let Collection { head, members } = self.collection;
         let counted = || {
-            let mut tally = Tally::of(members.view().member(name));
-            tally.end_expired(self.now, self.stamp);
-            tally.add(
-                self.shape,
-                amount,
-                self.stamp,
-                [self.settled, if head.is_lacking() { head.missing() } else { head.dropped }],
-            )?;
-            tally.write(self.shape)
+            let times = [self.settled, if head.is_lacking() { head.missing() } else { head.dropped }];
+            Tally::count(members.view().member(name).as_ref(), self.shape, amount, (self.stamp, self.now), times)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
         let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());

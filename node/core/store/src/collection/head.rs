@@ -133,6 +133,21 @@ const BASE: u64 = 1 << 17;
 /// The fields that are never sent.
 const LOCAL: u64 = COPIED | LATE | QUEUED;
 
+/// Repeats a statement for the single stamps of a head, in the order of their bits. Each is written relative to the one
+/// before, since many are equal.
+macro_rules! each_stamp {
+    ($head:expr, |$field:pat_param, $stamp:ident| $body:expr) => {
+        let Head { top, expiry_stamp, born, named, cleared, gone, extended, resent, .. } = $head;
+        each_stamp!(@ $field, $stamp, $body; 0 top 1 expiry_stamp 2 born 3 named 4 cleared 5 gone 6 extended 7 resent);
+    };
+    (@ $field:pat_param, $stamp:ident, $body:expr; $($bit:literal $name:ident)*) => {
+        $({
+            let ($field, $stamp) = (1_u64 << $bit, $name);
+            $body;
+        })*
+    };
+}
+
 impl Head {
     /// The head of a key of which nothing is known.
     pub(crate) const EMPTY: Self = Self {
@@ -302,18 +317,11 @@ impl Head {
         }
     }
 
-    /// Returns the single stamps. Each is written relative to the one before, since many are equal.
+    /// Returns the bits from [`RESENT`] on of the fields that have a value.
     #[inline(always)]
-    const fn stamps(&self) -> [&Stamp; 8] {
-        let Self { top, expiry_stamp, born, named, cleared, gone, extended, resent, .. } = self;
-        [top, expiry_stamp, born, named, cleared, gone, extended, resent]
-    }
-
-    /// Returns the bits of the fields that have a value.
-    #[inline(always)]
-    fn fields(&self) -> u64 {
+    fn rare_fields(&self) -> u64 {
         let bit = |field: u64, is_present: bool| if is_present { field } else { 0 };
-        self.stamps().iter().rfold(0, |fields, stamp| fields << 1 | u64::from(**stamp != Stamp::ZERO))
+        bit(RESENT, self.resent != Stamp::ZERO)
             | bit(EXPIRY, self.expiry.is_some())
             | bit(ANEW, self.is_anew)
             | bit(LACKS, !self.lacks.0.is_empty())
@@ -329,22 +337,25 @@ impl Head {
     /// Returns whether a whole copy has this very head.
     #[inline]
     pub(super) fn is_sent_as_stored(&self) -> bool {
-        self.fields() & (LOCAL | LACKS | LOST | DROPPED) == 0 && !self.awaits_creation()
+        self.rare_fields() & (LOCAL | LACKS | LOST | DROPPED) == 0 && !self.awaits_creation()
     }
 
     /// Appends the head, relative to the stamp of its entry or its item.
     pub(super) fn write(&self, out: &mut Vec<u8>, greatest: Stamp) {
-        let (fields, stamps, mut base) = (self.fields(), self.stamps(), greatest);
+        let (fields, fields_at, mut base) = (self.rare_fields(), out.len(), greatest);
         put_number(out, fields);
-        for index in ones(fields as u8) {
-            put_stamp(out, *stamps[index], std::mem::replace(&mut base, *stamps[index]));
-        }
+        each_stamp!(self, |field, stamp| if *stamp != Stamp::ZERO {
+            // The first byte of a number has its lowest seven bits, and says whether there are more.
+            out[fields_at] |= field as u8;
+            put_stamp(out, *stamp, std::mem::replace(&mut base, *stamp));
+        });
         self.latest.write(out, greatest);
         if fields >= EXPIRY {
             self.write_others(out, fields, greatest);
         }
     }
 
+    #[inline(never)]
     fn write_others(&self, out: &mut Vec<u8>, fields: u64, greatest: Stamp) {
         if fields & LACKS != 0 {
             self.lacks.write(out, greatest);
@@ -369,22 +380,22 @@ impl Head {
         }
     }
 
-    /// Becomes what [`write`](Self::write) has appended. Returns `None` if that is malformed. A head is large, so it is
-    /// read in its place.
+    /// Fills an empty head with what [`write`](Self::write) has appended. Returns `None` if that is malformed. A head is
+    /// large, so it is read in its place.
     pub(super) fn read(&mut self, source: &mut Reader<'_>, greatest: Stamp) -> Option<()> {
-        *self = Self::EMPTY;
+        debug_assert_eq!(*self, Self::EMPTY);
         let (mut bytes, mut base) = (*source, greatest);
-        let Self { top, expiry_stamp, born, named, cleared, gone, extended, resent, .. } = self;
-        let (fields, stamps) = (bytes.number()?, [top, expiry_stamp, born, named, cleared, gone, extended, resent]);
-        for index in ones(fields as u8) {
+        let fields = bytes.number()?;
+        each_stamp!(self, |field, stamp| if fields & field != 0 {
             base = bytes.stamp(base)?;
-            *stamps[index] = base;
-        }
+            *stamp = base;
+        });
         self.latest.read(&mut bytes, greatest)?;
         *source = bytes;
         if fields >= EXPIRY { self.read_others(source, fields, greatest) } else { Some(()) }
     }
 
+    #[inline(never)]
     fn read_others(&mut self, bytes: &mut Reader<'_>, fields: u64, greatest: Stamp) -> Option<()> {
         let has = |field: u64| fields & field != 0;
         (self.is_anew, self.is_queued) = (has(ANEW), has(QUEUED));
@@ -422,22 +433,12 @@ impl Head {
         { *bytes }.number().filter(|fields| fields & LOCAL == 0 && *fields < 2 * BASE)?;
         self.read(bytes, greatest)?;
         let fits = |stamp: &Stamp| stamp.time < greatest.time || *stamp <= greatest;
-        let is_valid = self.stamps().iter().all(|stamp| fits(stamp))
-            && self.latest.0.iter().all(fits)
+        each_stamp!(&*self, |_, stamp| fits(stamp).then_some(())?);
+        let is_valid = self.latest.0.iter().all(fits)
             && self.lacks.0.iter().all(fits)
             && self.kept.is_none_or(|(stamp, _)| fits(&stamp));
         (is_valid && fits(&self.base) && self.dropped <= greatest.time).then_some(())
     }
-}
-
-/// Returns the indices of the bits that are set.
-#[inline(always)]
-fn ones(mut bits: u8) -> impl Iterator<Item = usize> {
-    std::iter::from_fn(move || {
-        let index = bits.trailing_zeros() as usize;
-        bits &= bits.checked_sub(1)?;
-        Some(index)
-    })
 }
 
 pub(super) fn write_place(out: &mut Vec<u8>, place: &Place) {
@@ -446,6 +447,7 @@ pub(super) fn write_place(out: &mut Vec<u8>, place: &Place) {
     out.extend_from_slice(&place.name);
 }
 
+#[inline(always)]
 pub(super) fn read_place(bytes: &mut Reader<'_>) -> Option<Place> {
     Some(Place { number: bytes.number()?, name: bytes.counted()?.into() })
 }

@@ -139,6 +139,7 @@ impl Collection {
 
     /// Becomes a copy of a small collection.
     pub(crate) fn load(&mut self, stored: Stored<'_>) {
+        self.head = Head::EMPTY;
         stored.read_head(&mut self.head);
         self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.leaf());
         self.members.has_endings = stored.value[0] & EXPIRING != 0;
@@ -379,7 +380,20 @@ impl<'a> Stored<'a> {
         Cow::Owned(head)
     }
 
-    /// Reads the head of a small collection.
+    /// As [`head`](Self::head), without moving it. That of a small collection is read into an `empty` one.
+    #[inline(always)]
+    pub(crate) fn head_in<'h>(&self, empty: &'h mut Head) -> &'h Head
+    where
+        'a: 'h,
+    {
+        let Some(large) = self.large else {
+            self.read_head(empty);
+            return empty;
+        };
+        &large.head
+    }
+
+    /// Reads the head of a small collection into an empty one.
     #[inline]
     fn read_head(&self, head: &mut Head) {
         head.read(&mut Reader(&self.value[HEAD_AT..]), self.greatest).expect("only valid heads are stored");

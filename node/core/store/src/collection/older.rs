@@ -7,8 +7,9 @@ use super::{Collection, Content, Piece, leaf, tally::Tally};
 impl Piece<'_> {
     /// Returns the bytes of this piece for such a node.
     pub(crate) fn for_older(&self) -> Option<Vec<u8>> {
-        let mut out = Vec::with_capacity(self.bytes.len());
-        let Content { shape, mut head, leaf, .. } = self.read(|bytes| out.extend_from_slice(bytes))?;
+        let (mut out, mut content) = (Vec::with_capacity(self.bytes.len()), Content::EMPTY);
+        out.extend_from_slice(self.read(&mut content)?);
+        let Content { shape, mut head, leaf, .. } = content;
         (head.expiry_stamp, head.kept) = (head.expiry_since(), None);
         if head.dropped > Time::ZERO {
             // What a remainder leaves out ends there.

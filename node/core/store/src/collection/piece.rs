@@ -70,7 +70,8 @@ pub(super) enum Extent {
 impl<'a> Piece<'a> {
     /// Returns whether the bytes are well-formed.
     pub fn is_valid(&self) -> bool {
-        self.content().as_ref().is_some_and(|content| content.leaf.is_valid(content.shape, self.stamp))
+        let mut content = Content::EMPTY;
+        self.read(&mut content).is_some() && content.leaf.is_valid(content.shape, self.stamp)
     }
 
     /// Returns whether the sender has no whole copy, although one is due.
@@ -95,16 +96,16 @@ impl<'a> Piece<'a> {
     }
 
     pub(crate) fn content(&self) -> Option<Content<'a>> {
-        self.read(|_| {})
+        let mut content = Content::EMPTY;
+        self.read(&mut content).map(|_| content)
     }
 
-    /// Returns the content. `before_head` gets the bytes that precede the head.
-    #[inline(always)]
-    pub(super) fn read(&self, before_head: impl FnOnce(&[u8])) -> Option<Content<'a>> {
+    /// Fills an empty content, which is too large to be moved. Returns the bytes that precede the head.
+    pub(crate) fn read(&self, content: &mut Content<'a>) -> Option<&'a [u8]> {
         let bytes = &mut Reader(self.bytes);
         let shape = Shape::from_number(bytes.byte()?)?;
         let number = bytes.byte()?;
-        let extent = match number & !(UNUSED | ENDS_ONLY_SEEN) {
+        content.extent = match number & !(UNUSED | ENDS_ONLY_SEEN) {
             0 => Extent::Changes,
             1 => Extent::Unsure,
             4 => Extent::Partial,
@@ -112,14 +113,13 @@ impl<'a> Piece<'a> {
             3 => Extent::Whole { from: read_place(bytes)?, to: None },
             _ => return None,
         };
-        let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
-        let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
-        let (ends_only_seen, leaf) = (number & ENDS_ONLY_SEEN != 0, Leaf::default());
-        let mut content = Content { shape, extent, ends_only_seen, arrived, regions, head: Head::EMPTY, leaf };
-        before_head(self.bytes.get(..self.bytes.len() - bytes.0.len())?);
+        if content.is_whole() {
+            (content.arrived, content.regions) = (Time::from_ntp64(bytes.number()?), bytes.number()?);
+        }
+        let before_head = self.bytes.get(..self.bytes.len() - bytes.0.len())?;
         content.head.read_sent(bytes, self.stamp)?;
-        content.leaf = Leaf(bytes.0);
-        if shape.is_patched() || content.head.base == Stamp::ZERO { Some(content) } else { None }
+        (content.shape, content.ends_only_seen, content.leaf) = (shape, number & ENDS_ONLY_SEEN != 0, Leaf(bytes.0));
+        (shape.is_patched() || content.head.base == Stamp::ZERO).then_some(before_head)
     }
 }
 
@@ -136,6 +136,9 @@ impl fmt::Debug for Piece<'_> {
 }
 
 impl<'a> Content<'a> {
+    /// The place into which a piece is [read](Piece::read).
+    pub(crate) const EMPTY: Self = Self::of_counter(Head::EMPTY, Leaf(&[]));
+
     /// Returns the change that a string makes to a counter.
     pub(crate) fn of_string(string: &Record<'_>, leaf: &'a mut Vec<u8>) -> Self {
         let State::Value { bytes, expiry } = string.state else { unreachable!("only a value is a string") };

@@ -9,13 +9,14 @@
 //! taken = its last stamp, the number of its cells, its cells
 //! ```
 
-use std::borrow::Cow;
+use std::{borrow::Cow, mem};
 
 use clock::{Stamp, Time};
+use node_protocol::number::parse_i64;
 
 use super::{
     cells::{Cell, Cells},
-    coding::{Reader, put_number, put_stamp},
+    coding::{Reader, put_counted, put_number, put_stamp},
     head::just_before,
     order::Shape,
 };
@@ -39,6 +40,16 @@ pub(super) struct Share<'a> {
 struct Taken<'a> {
     last: Stamp,
     cells: Cells<'a>,
+}
+
+/// A valid share whose cells are not decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Outline<'a> {
+    pub(super) first: Stamp,
+    pub(super) last: Stamp,
+    form: usize,
+    /// The cells, and what is taken.
+    bytes: &'a [u8],
 }
 
 const EARLIER_TAKEN: usize = 16;
@@ -210,4 +221,76 @@ impl<'a> Share<'a> {
         };
         (self.touched() + 1..starts.len()).max_by(|one, other| closeness(one).total_cmp(&closeness(other)))
     }
+}
+
+impl<'a> Outline<'a> {
+    /// Reads a share of a member with this stamp.
+    #[inline(always)]
+    pub(super) fn read(bytes: &mut Reader<'a>, member: Stamp) -> Option<Self> {
+        let last = bytes.stamp(member)?;
+        let (first, form, all) = (bytes.stamp(last)?, bytes.length()?, bytes.0);
+        Cells::skip(bytes, form % EARLIER_TAKEN)?;
+        if form & EARLIER_TAKEN != 0 {
+            let count = bytes.skip_stamp().and_then(|()| bytes.length())?;
+            Cells::skip(bytes, count)?;
+        }
+        Some(Self { first, last, form, bytes: &all[..all.len() - bytes.0.len()] })
+    }
+
+    /// See [`Share::oldest`].
+    #[inline(always)]
+    pub(super) fn oldest(&self) -> Stamp {
+        Reader(self.bytes).stamp(self.first).filter(|_| !self.form.is_multiple_of(EARLIER_TAKEN)).unwrap_or(self.last)
+    }
+
+    /// See [`Share::is_touched`].
+    pub(super) const fn is_touched(&self) -> bool {
+        self.form >= EARLIER_TAKEN
+    }
+
+    /// Appends an untouched share of a member with this stamp. Returns its sum, if all cells are whole numbers.
+    #[inline]
+    pub(super) fn write(&self, out: &mut Vec<u8>, member: Stamp) -> Option<i64> {
+        put_stamp(out, self.last, member);
+        put_stamp(out, self.first, self.last);
+        put_number(out, self.form as u64);
+        out.extend_from_slice(self.bytes);
+        let cells = &mut Reader(self.bytes);
+        (0..self.form).try_fold(0_i64, |sum, _| sum.checked_add(whole_cell(cells, self.first)?.1))
+    }
+
+    /// As [`write`](Self::write), after an [increment](Share::add) that is the latest write of the member. Returns
+    /// `None` as well if the share has no cell, or would have too many.
+    #[inline]
+    pub(super) fn write_with(&self, out: &mut Vec<u8>, amount: i64, stamp: Stamp, settled: Time) -> Option<i64> {
+        put_stamp(out, stamp, stamp);
+        put_stamp(out, self.first, stamp);
+        let (cells, count_at) = (&mut Reader(self.bytes), out.len());
+        out.push(0);
+        let (mut open, mut written, mut sum) = (whole_cell(cells, self.first)?, self.first, 0_i64);
+        let mut read = open.0;
+        let mut close = |(first, amount): (Stamp, i64)| {
+            put_stamp(out, first, mem::replace(&mut written, first));
+            put_counted(out, itoa::Buffer::new().format(amount).as_bytes());
+            (out[count_at], sum) = (out[count_at] + 1, sum.checked_add(amount)?);
+            (usize::from(out[count_at]) <= CELLS_PER_SHARE).then_some(())
+        };
+        for left in (0..self.form).rev() {
+            let is_new = left == 0;
+            let cell = if is_new { (stamp, amount) } else { whole_cell(cells, read)? };
+            read = cell.0;
+            if read.time <= settled || is_new && stamp.time < open.0.time.after(CELL_SPAN) {
+                open.1 = open.1.checked_add(cell.1)?;
+            } else {
+                close(mem::replace(&mut open, cell))?;
+            }
+        }
+        close(open).map(|()| sum)
+    }
+}
+
+/// Reads the stamp and the amount of the cell after one with this stamp, if that amount is a whole number.
+#[inline(always)]
+fn whole_cell(cells: &mut Reader<'_>, before: Stamp) -> Option<(Stamp, i64)> {
+    Some((cells.stamp(before)?, parse_i64(cells.counted()?)?))
 }

@@ -328,7 +328,7 @@ proptest! {
     #[test]
     fn field_that_has_only_grown_is_the_join_with_its_earlier_state(states in states_of_a_field()) {
         for (held, sent) in states.iter().flat_map(|held| states.iter().map(move |sent| (held, sent))) {
-            let Some(writes) = Tally::growth(member_of(held), member_of(sent), Stamp::ZERO) else { continue };
+            let Some(writes) = Tally::growth(&member_of(held), &member_of(sent), Stamp::ZERO) else { continue };
             let is_new = |write: &Stamp| tally_of(held).writes().all(|known| known != *write);
             prop_assert_eq!(writes.to_vec(), tally_of(sent).writes().filter(is_new).collect::<Vec<_>>());
             prop_assert_eq!(&join(held, sent), sent);
@@ -393,7 +393,7 @@ proptest! {
         stamps[6..].iter().for_each(|stamp| (head.note(*stamp), head.lack(*stamp)).1);
         let mut bytes = Vec::new();
         head.write(&mut bytes, head.greatest());
-        let mut read = Head::of_string(head.greatest(), None);
+        let mut read = Head::EMPTY;
         prop_assert_eq!(read.read(&mut Reader(&bytes), head.greatest()), Some(()));
         prop_assert_eq!(read, head);
     }

@@ -154,7 +154,8 @@ impl Context<'_> {
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let Some(stored) = stripe.stored(entry) else { return 0 };
-        let held = Held { entry, stored, head: &stored.head() };
+        let mut head = Head::EMPTY;
+        let held = Held { entry, stored, head: stored.head_in(&mut head) };
         let under = held.head.whole_under();
         let is_forgotten = from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole);
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;

@@ -1,13 +1,13 @@
 //! The short way for increments of a [complete counter](Counter). Each step returns `None`, and has changed no entry, if
 //! the collection has to be opened.
 
-use clock::{Stamp, Time};
+use clock::Time;
 
 use super::{Stripe, arrival::Arrival};
 use crate::{
-    collection::{Counter, Head, Shape},
+    collection::{Counter, Head, Merged, Shape},
     memory::{Entry, Handle, HeapFull},
-    records::{Address, Expiry, Kind, Outcome, Record, Sabotage, State},
+    records::{Address, Kind, Outcome, Record, Sabotage, State},
     types::sum::Amount,
 };
 
@@ -25,13 +25,11 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let newest = self.stored(held).filter(|stored| stored.shape() == Shape::Counter).map(|_| held.newest())?;
         let times = (self.issue(at.slot, newest, now), now, self.settled_for(at.slot, Shape::Counter));
-        let mut value = self.take_buffer();
-        let added = self
-            .counter(at, handle)
-            .and_then(|mut counter| Some((counter.add(amount, times, &mut value)?, life_of(&counter.head))));
-        let stored = added.map(|(sum, life)| {
+        let (mut value, mut head) = (self.take_buffer(), Head::EMPTY);
+        let sum = self.counter(at, handle, &mut head).and_then(|mut counter| counter.add(amount, times, &mut value));
+        let stored = sum.map(|sum| {
             self.note_client_write(at, key, times.0);
-            self.store_counter((at, handle), key, &value, life, now).map(|()| sum)
+            self.store_counter((at, handle), key, &value, &head, now).map(|()| sum)
         });
         self.collections.value = value;
         stored
@@ -51,15 +49,15 @@ impl Stripe {
             && !self.collections.copying.contains_key(&at)
             && !self.settings.is_sabotaged(Sabotage::OneCreationWins);
         let mut value = is_usual.then(|| self.take_buffer())?;
-        let followed = self.counter(at, handle).and_then(|mut counter| {
-            let merged = counter.follow(content, |head| arrival.facts(self, head, false), &mut value)?;
-            Some((merged, life_of(&counter.head)))
+        let (mut head, mut merged) = (Head::EMPTY, Merged::default());
+        let followed = self.counter(at, handle, &mut head).and_then(|mut counter| {
+            counter.follow(content, |head| arrival.facts(self, head, false), &mut value, &mut merged)
         });
-        let stored = followed.map(|(merged, life)| {
+        let stored = followed.map(|()| {
             self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
             self.note_merged(at, &merged, true, now);
             self.end_lack(at.slot, key);
-            self.store_counter((at, handle), key, &value, life, now).map(|()| Outcome::Applied)
+            self.store_counter((at, handle), key, &value, &head, now).map(|()| Outcome::Applied)
         });
         self.collections.value = value;
         stored
@@ -67,11 +65,11 @@ impl Stripe {
 
     /// Returns the counter of an entry, if readers see it and it has taken note of the last flush.
     #[inline(always)]
-    fn counter(&self, at: Address, handle: Handle) -> Option<Counter<'_>> {
+    fn counter<'s>(&'s self, at: Address, handle: Handle, head: &'s mut Head) -> Option<Counter<'s>> {
         let held = Some(Entry::at(&self.heap, handle)).filter(|held| held.kind() == Kind::Value)?;
-        let counter = Counter::of(self.stored(held)?)?;
+        let counter = Counter::of(self.stored(held)?, head)?;
         let has_flushed = self.table(at.slot).flushed > Time::ZERO;
-        (!has_flushed || self.flushes.stamp(at.slot, held.key()) <= counter.head.cleared).then_some(counter)
+        (!has_flushed || counter.is_cleared_by(self.flushes.stamp(at.slot, held.key()))).then_some(counter)
     }
 
     fn store_counter(
@@ -79,18 +77,13 @@ impl Stripe {
         (at, handle): (Address, Handle),
         key: &[u8],
         bytes: &[u8],
-        (stamp, expiry): (Stamp, Option<Expiry>),
+        head: &Head,
         now: Time,
     ) -> Result<(), HeapFull> {
+        let (stamp, expiry) = (head.greatest(), head.expiry);
         let record = Record { key, stamp, state: State::Value { bytes, expiry } };
         self.write_collection(at, Some(handle), &record, Kind::Value, Some(now))?;
         self.note_stored(at, stamp.time, expiry, None);
         Ok(())
     }
-}
-
-/// Returns the stamp and the expiry of the entry.
-#[inline]
-fn life_of(head: &Head) -> (Stamp, Option<Expiry>) {
-    (head.greatest(), head.expiry)
 }

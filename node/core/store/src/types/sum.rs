@@ -33,7 +33,9 @@ pub fn subtract(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
     add(shape, one, &negated)
 }
 
-fn text_of(whole: i64) -> Amount {
+/// Returns a whole number as an amount.
+#[inline]
+pub(crate) fn text_of(whole: i64) -> Amount {
     Amount::from_slice(itoa::Buffer::new().format(whole).as_bytes())
 }
 

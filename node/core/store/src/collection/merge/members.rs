@@ -124,7 +124,7 @@ impl Collection {
                     && member.value.is_some()
                     && held.value.is_some()
                     && dropped == Time::ZERO
-                    && let Some(writes) = Tally::growth(held, member, self.head.cleared.max(gone)) =>
+                    && let Some(writes) = Tally::growth(&held, &member, self.head.cleared.max(gone)) =>
             {
                 for &write in &writes {
                     self.head.note(write);

@@ -142,7 +142,8 @@ impl Intake {
             let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
         }
-        let Some(content) = &piece.content() else { return Ok(Outcome::Refused) };
+        let mut content = Content::EMPTY;
+        let Some(content) = piece.read(&mut content).and(Some(&content)) else { return Ok(Outcome::Refused) };
         // The stamp of the piece may be that of a floor.
         let written = content.head.written().max(content.head.cleared);
         if self.source == Source::Original && written.time <= stripe.settings.frontier() {

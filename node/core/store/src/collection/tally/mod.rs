@@ -16,10 +16,12 @@
 //!       | 4 and a stamp for a bound | 5 and a stamp for a value that was dropped
 //! ```
 
+mod short;
+
 use std::iter;
 
 use clock::{Stamp, Time};
-use smallvec::SmallVec;
+use node_protocol::number::parse_i64;
 
 use super::{
     cells::Cell,
@@ -67,9 +69,37 @@ impl<'a> Base<'a> {
     const fn is_bound(&self) -> bool {
         self.is_stand_in && self.value.is_none()
     }
+
+    /// Reads the base of a member with this value and this stamp, if it has one. Returns `None` if it is malformed.
+    #[inline(always)]
+    fn read(bytes: &mut Reader<'a>, value: Option<&'a [u8]>, member: Stamp) -> Option<Option<Self>> {
+        let form @ 1.. = bytes.byte().filter(|form| *form <= 5)? else { return Some(None) };
+        let stamp = bytes.stamp(member)?;
+        let value = match form {
+            2 => Some(bytes.counted()?),
+            3 => value,
+            _ => (form == 5).then_some(&[][..]),
+        };
+        Some(Some(Self { stamp, value, is_stand_in: form >= 4 }))
+    }
+
+    /// Appends the base of a member with this value and this stamp.
+    #[inline(always)]
+    fn write(base: Option<Self>, out: &mut Vec<u8>, value: Option<&[u8]>, member: Stamp) {
+        let Some(base) = base else { return out.push(0) };
+        let own_value = base.value.filter(|own| !base.is_stand_in && Some(*own) != value);
+        out.push(match base.value {
+            _ if base.is_stand_in => 4 + u8::from(base.value.is_some()),
+            Some(_) => 3 - u8::from(own_value.is_some()),
+            None => 1,
+        });
+        put_stamp(out, base.stamp, member);
+        own_value.into_iter().for_each(|value| put_counted(out, value));
+    }
 }
 
 /// The bytes of a member that a tally has become.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Written {
     value: Option<Amount>,
     stamp: Stamp,
@@ -128,19 +158,11 @@ impl<'a> Tally<'a> {
     fn read_front(Member { value, stamp, tally, .. }: Member<'a>) -> Option<(Self, Reader<'a>)> {
         let bytes = &mut Reader(tally);
         let ending = Ending::read(bytes, stamp)?;
-        let Some(form) = bytes.byte() else {
+        if bytes.0.is_empty() {
             let is_valid = ending.is_none() || value.is_some() && ending::only_expiry(tally) == tally;
             return is_valid.then_some((Self { base: Some(Base::new(stamp, value)), shares: vec![], ending }, *bytes));
-        };
-        let base = match form {
-            0 => None,
-            1 => Some(Base::new(bytes.stamp(stamp)?, None)),
-            2 => Some(Base::new(bytes.stamp(stamp)?, Some(bytes.counted()?))),
-            3 => Some(Base::new(bytes.stamp(stamp)?, value)),
-            4 | 5 => Some(Base { stamp: bytes.stamp(stamp)?, value: (form == 5).then_some(b""), is_stand_in: true }),
-            _ => return None,
-        };
-        Some((Self { base, shares: vec![], ending }, *bytes))
+        }
+        Some((Self { base: Base::read(bytes, value, stamp)?, shares: vec![], ending }, *bytes))
     }
 
     /// Returns the member with this tally; `None` if nothing is left of it.
@@ -152,15 +174,7 @@ impl<'a> Tally<'a> {
             tally.extend(Ending::of_write(ending.expiry));
         } else if !self.shares.is_empty() || ending.is_some() {
             ending.iter().for_each(|ending| ending.write(&mut tally, stamp));
-            let whole = self.base.filter(|base| !base.is_stand_in);
-            let own_value = whole.and_then(|base| base.value).filter(|own| Some(*own) != value.as_deref());
-            tally.push(self.base.map_or(0, |base| match base.value {
-                _ if base.is_stand_in => 4 + u8::from(base.value.is_some()),
-                Some(_) => 3 - u8::from(own_value.is_some()),
-                None => 1,
-            }));
-            self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
-            own_value.into_iter().for_each(|value| put_counted(&mut tally, value));
+            Base::write(self.base, &mut tally, value.as_deref(), stamp);
         }
         self.shares.iter().for_each(|share| share.write(&mut tally, stamp));
         Some(Written { value, stamp, tally })
@@ -209,24 +223,6 @@ impl<'a> Tally<'a> {
     fn latest(&self) -> Option<Stamp> {
         let base = self.base.filter(|base| !base.is_bound()).map(|base| base.stamp);
         self.shares.iter().fold(base.max(self.expiry_stamp()), |latest, share| latest.max(Some(share.last)))
-    }
-
-    /// Returns the latest increments of a member since an earlier state, if nothing else has happened to it and all of
-    /// it is later than `floor`. Joining the two states then gives the later one.
-    pub(super) fn growth(earlier: Member<'a>, member: Member<'a>, floor: Stamp) -> Option<SmallVec<[Stamp; 2]>> {
-        let ((before, mut formers), (after, shares)) = (Self::split(earlier), Self::split(member));
-        let is_plain = before.ending.is_none() && after.ending.is_none() && before.base == after.base;
-        (is_plain && after.base.is_none_or(|base| base.is_bound() || base.stamp > floor)).then_some(())?;
-        let mut writes = SmallVec::new();
-        for (index, share) in shares.enumerate() {
-            let former = formers.next().filter(|_| index < SHARES_MAX && share.oldest() > floor)?;
-            if share.first == former.first && share.last > former.last && !share.is_touched() && !former.is_touched() {
-                writes.push(share.last);
-            } else if share != former {
-                return None;
-            }
-        }
-        (!writes.is_empty() && formers.next().is_none()).then_some(writes)
     }
 
     /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
@@ -320,6 +316,27 @@ impl<'a> Tally<'a> {
     /// Returns the stamp of the latest plain write or removal.
     pub(super) fn reset(&self) -> Option<Stamp> {
         self.base.map(|base| base.stamp)
+    }
+
+    /// Returns a member after a client's [increment](Self::add) at the time `now`.
+    #[inline(always)]
+    pub(super) fn count(
+        member: Option<&Member<'a>>,
+        shape: Shape,
+        amount: &[u8],
+        (stamp, now): (Stamp, Time),
+        times: [Time; 2],
+    ) -> Option<Written> {
+        let general = || {
+            let mut tally = Self::of(member.copied());
+            tally.end_expired(now, stamp);
+            tally.add(shape, amount, stamp, times)?;
+            tally.write(shape)
+        };
+        let whole = member.filter(|_| shape != Shape::SortedSet).zip(parse_i64(amount));
+        let short = whole.and_then(|(member, amount)| Self::add_whole(member, amount, stamp, times));
+        debug_assert!(short.is_none() || short == general());
+        short.or_else(general)
     }
 
     /// Counts a client's increment. Every region has seen all writes up to `settled`. This node may have dropped a
