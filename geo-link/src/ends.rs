@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{fairness::Fairness, pipe::Pipe, region::entropy, tls};
+use crate::{alarm::Alarm, fairness::Fairness, pipe::Pipe, region::entropy, tls};
 
 /// Why a connection ended, or could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -134,6 +134,7 @@ async fn serve<D: Dialler>(
 ) -> Disconnect {
     let mut pipe = Pipe::new(stream, GREETING_BYTES_MAX);
     let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
+    let mut alarm = Alarm::default();
     end.handle_connected(at.now());
     let lost: Disconnect = loop {
         let (inbox, out) = pipe.buffers();
@@ -144,7 +145,7 @@ async fn serve<D: Dialler>(
             tokio::select! {
                 biased;
                 () = &mut cancelled => Err(StreamEnd::Shutdown.into()),
-                rested = rest(end, &mut pipe, at) => rested.map_err(Disconnect::from),
+                rested = rest(end, &mut pipe, &mut alarm, at) => rested.map_err(Disconnect::from),
                 () = source.woken() => Ok(()),
             }
         };
@@ -158,7 +159,7 @@ async fn serve<D: Dialler>(
 }
 
 /// Waits until the end has something to do. The future may be dropped at any await.
-async fn rest<S>(end: &mut SendingEnd, pipe: &mut Pipe<S>, at: Local<'_>) -> io::Result<()>
+async fn rest<S>(end: &mut SendingEnd, pipe: &mut Pipe<S>, alarm: &mut Alarm, at: Local<'_>) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -177,7 +178,7 @@ where
         has_read = pipe.turn(true) => drop(has_read?),
         () = news, if wants_news => drop(end.listen(at.store, at.now())),
         () = yield_now(), if has_frames || has_room && (end.sender.poll_items(now) || end.sender.has_more(now)) => {}
-        () = sleep_until(instant(now, deadline)) => {}
+        () = alarm.until(deadline, now.monotonic) => {}
     }
     Ok(())
 }

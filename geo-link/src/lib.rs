@@ -21,6 +21,7 @@
 //! Both also carry the [lines](mod@line) of keys with a home.
 
 mod accept;
+pub mod alarm;
 mod audit;
 mod dial;
 pub mod ends;

@@ -22,6 +22,10 @@ pub const OUTBOX_BYTES_KEPT: usize = 4 * 1024 * 1024;
 /// How long a connection may take to deliver its last message.
 pub const FAREWELL: Duration = Duration::from_secs(1);
 
+/// The shortest wait for which an [`Alarm`](crate::alarm::Alarm) uses the kernel's timer. A shorter one belongs to a busy
+/// stream, which should make no further system call for each batch.
+pub const ALARM_WAIT_MIN: Duration = Duration::from_millis(10);
+
 /// How often the status of a link is updated.
 pub const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 

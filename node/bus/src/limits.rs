@@ -24,7 +24,7 @@ pub const LINES_MAX: usize = 4 * NODES_MAX;
 /// Maximum time to connect, including TLS and the greeting; then the peer counts as unreachable.
 pub const DIAL_MAX: Duration = Duration::from_secs(2);
 
-/// Pause before a peer is dialled again after a failure; calls fail at once during the pause. As long as Raft's
+/// Pause before a peer is dialled again after a failure; calls fail at once during the pause. Shorter than Raft's
 /// heartbeat interval, so that it does not delay an election.
 pub const DIAL_PAUSE: Duration = Duration::from_millis(50);
 

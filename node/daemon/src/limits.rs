@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bus::ticks::BEAT;
 use meridian_node::limits::{DRAIN_MAX, FILES_FOR_NODE, FILES_RESERVED};
 
 /// The pause between two looks at whether a scheduled snapshot is due.
@@ -53,7 +54,8 @@ pub(crate) const RATES_INTERVAL: Duration = Duration::from_secs(1);
 /// fewer than the reserved files. Policy: the oldest is closed.
 pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 32;
 
-/// How often the leader answers the reports that have arrived. This shortens a lease by at most this time.
+/// How often the leader answers the reports that have arrived, unless all nodes have reported earlier. This shortens a
+/// lease by at most this time.
 pub(crate) const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often a node without contact to a leader asks its seeds for the other nodes.
@@ -98,7 +100,7 @@ pub(crate) const REJOIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often a node checks that the mark of its clock is persisted.
-pub(crate) const MARK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const MARK_CHECK_INTERVAL: Duration = BEAT.saturating_mul(2);
 
 /// How long gossip sleeps if there is nothing to do.
 pub(crate) const GOSSIP_IDLE: Duration = Duration::from_secs(1);
@@ -111,8 +113,8 @@ pub(crate) const GOSSIP_WAITING: usize = 1_024;
 pub(crate) const EMPTY_AFTER: Duration = Duration::from_secs(30);
 
 /// How often a node checks whether the machine has slept. For this long, its clocks may lack the time of the sleep.
-/// Workers check the lease with a clock that never does. The check shares its wake-up with that of elections.
-pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Workers check the lease with a clock that never does.
+pub(crate) const SLEEP_CHECK_INTERVAL: Duration = BEAT;
 
 /// How often a node asks the others for their time.
 pub(crate) const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -121,11 +123,11 @@ pub(crate) const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const CLOCK_ASK_MAX: Duration = Duration::from_millis(500);
 
 /// How often the leader compares the members of the Raft group with the cluster map.
-pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const SETTLE_INTERVAL: Duration = BEAT.saturating_mul(2);
 
-/// How often a gateway announces itself to each node of its region. Three announcements may be lost before it is
+/// How often a gateway announces itself to each node of its region. Four announcements may be lost before it is
 /// forgotten.
-pub(crate) const ATTACH_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const ATTACH_INTERVAL: Duration = BEAT.saturating_mul(2);
 
 /// How long a gateway waits for a node's answer to its announcement. Policy: it announces itself again.
 pub(crate) const ATTACH_PATIENCE: Duration = Duration::from_millis(500);
@@ -143,7 +145,7 @@ const _: () = assert!((ADMIN_CONNECTIONS_MAX as u64) < FILES_RESERVED && FILES_R
 
 const _: () = assert!(DRAIN_MAX.as_millis() + raft::limits::END_MAX.as_millis() < STOP_MAX.as_millis());
 
-const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_cluster::limits::GATEWAY_SILENCE_MAX.as_millis());
+const _: () = assert!(ATTACH_INTERVAL.as_millis() * 5 <= node_cluster::limits::GATEWAY_SILENCE_MAX.as_millis());
 
 /// A node with fewer workers has no crew. One thread keeps up with them, and a crew costs a tenth more processor time.
 pub(crate) const CREW_THREADS_MIN: usize = 4;

@@ -1,5 +1,5 @@
-//! Carries out this member's [`Election`], in the place of openraft's own timer. The messages are openraft's, so a node
-//! that runs openraft's election understands them.
+//! Carries out this member's [`Election`] and a leader's [`Heartbeats`](election::Heartbeats), in the place of
+//! openraft's own timer. The messages are openraft's, so a node that runs openraft's election understands them.
 //!
 //! # Votes that openraft has not asked for
 //! Other members may hold a vote for this node that its openraft does not know. openraft may still win an earlier term,
@@ -12,19 +12,18 @@
 //! entries as well, the gateway stops sending heartbeats, and that node takes over.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use bus::ticks::next_tick;
+use bus::ticks::ticks;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use node_cluster::election::{self, Answer, Election, RaftState, Step};
 use openraft::{Raft, ServerState, raft::VoteRequest};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    limits::ELECTION_CHECK_INTERVAL,
+    limits::HEARTBEAT,
     network::{Network, RaftResponse, Request},
     store::Promises,
     types::{LogId, Number, Types, Vote},
@@ -73,12 +72,10 @@ impl Elections {
     /// Runs until Raft has ended. If the disk fails, ends Raft.
     pub(super) async fn run(self) {
         let (mut answers, mut changes) = (FuturesUnordered::new(), self.raft.server_metrics());
+        let mut beats = ticks(HEARTBEAT * if self.is_witness { 2 } else { 1 });
         while self.promises.failure().is_none() {
             if self.raft.metrics().borrow().running_state.is_err() {
                 return;
-            }
-            if self.is_witness {
-                self.yield_leadership();
             }
             let (step, due) = self.poll();
             match step {
@@ -94,12 +91,14 @@ impl Elections {
                 Some(Step::Elect) => _ = self.raft.trigger().elect().await,
                 None => {}
             }
-            let check = next_tick(ELECTION_CHECK_INTERVAL);
             let is_standing = self.candidate.election().standing().is_some();
             tokio::select! {
                 Some((voter, answer)) = answers.next() => self.candidate.election().handle_answer(voter, answer),
                 Ok(()) = changes.changed(), if is_standing => {}
-                () = sleep_until(due.map_or(check, |due| check.min(self.candidate.began + due))) => {}
+                () = sleep_until(self.candidate.began + due.unwrap_or_default()), if due.is_some() => {}
+                () = beats.tick() => if self.is_heartbeat_due() {
+                    _ = self.raft.trigger().heartbeat().await;
+                },
             }
         }
         _ = self.raft.shutdown().await;
@@ -135,17 +134,21 @@ impl Elections {
         VoteRequest::new(vote, self.promises.last_entry())
     }
 
-    /// Lets this witness, as the leader, send heartbeats only while no other voter has the whole log.
-    fn yield_leadership(&self) {
+    /// Returns whether this member leads, and has to send a heartbeat at this beat.
+    fn is_heartbeat_due(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        let voters: BTreeSet<Number> = metrics.membership_config.membership().voter_ids().collect();
+        let members = metrics.membership_config.membership();
         let is_heir = |(number, reached): (&Number, &Option<LogId>)| {
             let has_all = reached.map(|reached| reached.index) == metrics.last_log_index;
-            *number != self.me && has_all && voters.contains(number)
+            *number != self.me && has_all && members.voter_ids().any(|voter| voter == *number)
         };
-        let has_heir = metrics.replication.iter().flatten().any(is_heir);
-        self.raft.runtime_config().heartbeat(!has_heir);
+        // Both go silent, so that another member takes over.
+        let yields = self.is_witness && metrics.replication.iter().flatten().any(is_heir);
+        let has_left =
+            members.get_node(&self.me).is_none() && *metrics.membership_config.log_id() <= metrics.last_applied;
+        let others = members.nodes().map(|(number, _)| *number).filter(|number| *number != self.me);
+        metrics.state == ServerState::Leader && !yields && !has_left && self.network.heartbeats().poll(others)
     }
 }
 

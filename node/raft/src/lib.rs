@@ -68,8 +68,9 @@ use tokio_util::{bytes::Bytes, sync::CancellationToken};
 use self::{
     elections::{Candidate, Elections},
     limits::{
-        CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ENTRIES_BEHIND_MAX, ENTRIES_KEPT,
-        ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, HEARTBEAT, LEADER_PAUSE, PROPOSAL_MAX, SNAPSHOT_MAX,
+        APPEND_MAX, CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ENTRIES_BEHIND_MAX,
+        ENTRIES_KEPT, ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, LEADER_PAUSE, OPENRAFT_HEARTBEAT,
+        PROPOSAL_MAX, SNAPSHOT_MAX,
     },
     network::{Failure, Message, Network, RaftResponse, Request},
     store::{Disk, LogStore, MapMachine, Promises},
@@ -217,7 +218,7 @@ impl ControlPlane {
         let machine = MapMachine::open(disk.clone(), publish.clone()).await?;
         let (promises, candidate) = (disk.promises(), Arc::new(Candidate::new(me.raft_number(), is_witness)));
         let addresses = Arc::new(Addresses::new(map.clone()));
-        let network = Network { bus, addresses, promises: promises.clone() };
+        let network = Network { bus, addresses, promises: promises.clone(), heartbeats: Arc::default() };
         let raft = Raft::new(me.raft_number(), config(), network.clone(), LogStore::new(disk), machine).await?;
         let (lead, leadership) = watch::channel(Leadership::default());
         let (addresses, metrics) = (network.addresses.clone(), raft.server_metrics());
@@ -445,7 +446,7 @@ impl ControlPlane {
                 return RaftResponse::Append(AppendEntriesResponse::PartialSuccess(before));
             }
             // Keep waiting: a leader that has given up asks again.
-            Err(_) => timeout(HEARTBEAT, self.promises.until_has(&claimed)).await,
+            Err(_) => timeout(APPEND_MAX, self.promises.until_has(&claimed)).await,
             has => has,
         };
         match has {
@@ -535,8 +536,9 @@ fn config() -> Arc<Config> {
     let milliseconds = |duration: Duration| duration.as_millis() as u64;
     Arc::new(Config {
         cluster_name: "region".to_owned(),
-        heartbeat_interval: milliseconds(HEARTBEAT),
-        // This node runs its own elections: see `elections`.
+        heartbeat_interval: milliseconds(OPENRAFT_HEARTBEAT),
+        // This node times its own heartbeats and elections: see `elections`.
+        enable_heartbeat: false,
         enable_elect: false,
         election_timeout_min: milliseconds(ELECTION.0),
         election_timeout_max: milliseconds(ELECTION.1),

@@ -5,17 +5,23 @@ use std::time::Duration;
 use bus::{
     Channel,
     limits::{ANSWER_MAX, frame_bytes_max},
+    ticks::BEAT,
 };
-use node_cluster::limits::BALLOT;
+use node_cluster::limits::{BALLOT, ELECTION};
 
-/// How often the leader sends heartbeats.
-pub const HEARTBEAT: Duration = Duration::from_millis(50);
+/// How often the leader checks whether a heartbeat is due, and another node whether it should stand for election. A
+/// witness does both half as often.
+pub const HEARTBEAT: Duration = BEAT;
 
-/// The longest pause between two checks whether this node should stand for election; shorter than any election timeout.
-pub const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The heartbeat interval that openraft is told. Its timer cannot be stopped or put on the beat, so it runs seldom. All
+/// that it still does is to end the state of a leader that has left the group.
+pub const OPENRAFT_HEARTBEAT: Duration = Duration::from_secs(2);
+
+/// How long the leader waits for the answer to entries or a heartbeat. Then it sends them again.
+pub const APPEND_MAX: Duration = Duration::from_millis(50);
 
 /// How long the leader waits for new entries to reach its own disk before it sends a heartbeat without them. Together
-/// with [`ENTRIES_WAIT`] it must leave time for the round trip: openraft gives up after [`HEARTBEAT`].
+/// with [`ENTRIES_WAIT`] it must leave time for the round trip: the leader gives up after [`APPEND_MAX`].
 pub const OWN_ENTRIES_WAIT: Duration = Duration::from_millis(15);
 
 /// How long a follower delays its answer to wait for its disk. After that it answers that it has no new entries, and
@@ -82,7 +88,9 @@ pub const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 // Everything that is sent fits into a frame, with its envelope; a caller waits longer than its proposal can take.
 const _: () = assert!(ENTRIES_BYTES_MAX + 2 * COMMAND_BYTES_MAX < frame_bytes_max(Channel::Raft));
-const _: () = assert!(OWN_ENTRIES_WAIT.as_millis() + ENTRIES_WAIT.as_millis() < HEARTBEAT.as_millis());
+const _: () = assert!(OWN_ENTRIES_WAIT.as_millis() + ENTRIES_WAIT.as_millis() < APPEND_MAX.as_millis());
+// Voters stay loyal to a leader that skips a heartbeat.
+const _: () = assert!(2 * HEARTBEAT.as_millis() + APPEND_MAX.as_millis() < ELECTION.1.as_millis());
 const _: () = assert!(BALLOT.1.as_millis() <= ANSWER_MAX.as_millis());
 const _: () = assert!(PROPOSAL_MAX.as_millis() < ANSWER_MAX.as_millis());
 const _: () = assert!(SNAPSHOT_MAX.as_millis() <= ANSWER_MAX.as_millis());

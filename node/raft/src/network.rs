@@ -14,7 +14,7 @@ use std::{
 };
 
 use bus::{Bus, CallError, Channel};
-use node_cluster::{ClusterMap, MapCommand, NodeId, limits::NODES_MAX};
+use node_cluster::{ClusterMap, MapCommand, NodeId, election::Heartbeats, limits::NODES_MAX};
 use openraft::{
     error::{
         Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
@@ -25,13 +25,13 @@ use openraft::{
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{
     elections::disowned,
     format,
-    limits::{OWN_ENTRIES_WAIT, SNAPSHOT_MAX, UNREACHABLE_PAUSE},
+    limits::{APPEND_MAX, OWN_ENTRIES_WAIT, SNAPSHOT_MAX, UNREACHABLE_PAUSE},
     store::Promises,
     types::{Number, Outcome, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
@@ -176,9 +176,14 @@ pub(super) struct Network {
     pub(super) bus: Bus,
     pub(super) addresses: Arc<Addresses>,
     pub(super) promises: Promises,
+    pub(super) heartbeats: Arc<Mutex<Heartbeats>>,
 }
 
 impl Network {
+    pub(super) fn heartbeats(&self) -> MutexGuard<'_, Heartbeats> {
+        self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Sends a request to a member, and returns the answer.
     pub(super) async fn ask(
         &self,
@@ -236,21 +241,27 @@ impl RaftNetwork<Types> for Client {
     async fn append_entries(
         &mut self,
         mut request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<Number>, RpcError> {
         if self.network.promises.is_stuck() {
             return Err(Unreachable::new(&Failure::Stuck).into());
         }
+        let until = Instant::now() + APPEND_MAX;
         let is_part = self.hold_back(&mut request).await;
         let entries = request.entries.len() as u64;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        match self.network.ask(&self.member, Request::Append(request), option.hard_ttl()).await {
+        match self.network.ask(&self.member, Request::Append(request), until - Instant::now()).await {
             Ok(RaftResponse::Append(AppendEntriesResponse::Success)) if is_part => match last {
                 Some(_) => Ok(AppendEntriesResponse::PartialSuccess(last)),
                 // The log begins with the entries that are held back. openraft tries again.
                 None => Err(NetworkError::new(&Failure::HeldBack).into()),
             },
-            Ok(RaftResponse::Append(response)) => Ok(response),
+            Ok(RaftResponse::Append(response)) => {
+                if response.is_success() && last == self.network.promises.last_entry() {
+                    self.network.heartbeats().handle_agreed(self.member.id.raft_number());
+                }
+                Ok(response)
+            }
             // Send half as many entries. Entries that were read from the log fit into a message, but those in memory
             // may not.
             Err(Failure::Call(CallError::TooLong(_))) => {

@@ -253,6 +253,11 @@ impl Controller {
         self.pending.clone()
     }
 
+    /// Returns whether so many reports wait for their answers that no other node is left to wait for.
+    pub fn is_round_full(&self, waiting: usize) -> bool {
+        waiting >= self.map.nodes().len().max(1)
+    }
+
     /// Returns the term in which this node leads, if it does.
     pub fn term(&self) -> Option<Term> {
         self.leads.map(|leads| leads.term)

@@ -376,3 +376,10 @@ fn failed_node_recovers_when_it_answers_and_is_not_suspected() {
     region.says(trusts);
     region.applies(&MapCommand::Recovered { node: node(1), run: Run(1) });
 }
+
+#[test]
+fn round_is_full_when_every_node_waits() {
+    let region = Region::new(2, 1);
+    assert!(!region.controller.is_round_full(3) && region.controller.is_round_full(4));
+    assert!(!Controller::new(OPTIONS).is_round_full(0));
+}

@@ -3,7 +3,8 @@
 //!
 //! Answers go out in rounds. A round takes all reports that have arrived, confirms once that this node still leads, and
 //! answers them all. So a region of a hundred nodes costs one round trip to a majority every [`ROUND_INTERVAL`], not
-//! one for each report. There is no round without a report.
+//! one for each report. There is no round without a report. Once all nodes have reported, the round begins at once and
+//! needs no wake-up of its own.
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,9 +56,13 @@ impl ControlLoop {
                     if waiting.is_empty() {
                         round = next_tick(ROUND_INTERVAL);
                     }
-                    if !self.take(reported, &mut waiting) {
+                    if self.take(reported, &mut waiting) {
+                        self.propose(&mut proposals);
+                    }
+                    if !self.controller.is_round_full(waiting.len()) {
                         continue;
                     }
+                    self.round(&mut waiting).await;
                 }
                 changed = leadership.changed() => {
                     if changed.is_err() {

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
+use bus::ticks::ticks;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use node_cluster::{
     NodeId, Report,
@@ -15,7 +16,7 @@ use node_cluster::{
 };
 use tokio::{
     net::lookup_host,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -25,10 +26,9 @@ use crate::limits::{FIND_INTERVAL, FIND_PATIENCE, SEED_ADDRESSES_MAX};
 impl NodeAgent {
     /// Looks for the other nodes whenever no leader answers this node, until `shutdown`.
     pub(crate) async fn find_others(&self, shutdown: &CancellationToken) {
-        let mut looks = interval(FIND_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Wait first: if nothing has moved, a leader appears by itself.
-        looks.tick().await;
+        shutdown.run_until_cancelled(sleep(FIND_INTERVAL)).await;
+        let mut looks = ticks(FIND_INTERVAL);
         while shutdown.run_until_cancelled(looks.tick()).await.is_some() {
             // Do not rely on the map here: it may be empty until a leader confirms the log.
             let is_lost = self.parts.plane.is_member() && !self.is_led(2 * FIND_INTERVAL);

@@ -6,17 +6,15 @@ use std::{
     time::Duration,
 };
 
-use bus::Bus;
+use bus::{Bus, ticks};
 use clock::OsClock;
+use geo_link::alarm::Alarm;
 use meridian_node::parts::cluster::Cluster;
 use node_cluster::{
     ClusterMap, NodeId, Run,
     gossip::{Gossip, Liveness},
 };
-use tokio::{
-    sync::{mpsc, watch},
-    time::{Instant, sleep_until},
-};
+use tokio::sync::{mpsc, watch};
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use crate::limits::GOSSIP_IDLE;
@@ -53,11 +51,12 @@ impl Gossiping {
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let map = self.maps.borrow_and_update().clone();
         self.gossip.set_members(self.now(), &map);
+        let mut alarm = Alarm::default();
         loop {
             self.transmit();
             self.publish();
             let now = self.now();
-            let due = self.gossip.poll_timeout().map_or(GOSSIP_IDLE, |due| due.saturating_sub(now));
+            let due = self.gossip.poll_timeout().unwrap_or(now + GOSSIP_IDLE);
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 Some(packet) = self.packets.recv() => self.take(&packet),
@@ -68,8 +67,9 @@ impl Gossiping {
                     let map = self.maps.borrow_and_update().clone();
                     self.gossip.set_members(self.now(), &map);
                 }
-                () = sleep_until(Instant::now() + due) => {
-                    let now = self.now();
+                () = alarm.until(due, now) => {
+                    let (wall, now) = (ticks::wall(), self.now());
+                    self.gossip.set_wall_lead(wall.saturating_sub(now));
                     self.gossip.handle_timeout(now);
                 }
             }

@@ -20,6 +20,7 @@ use std::{
 use bus::{Bus, BusStream, DialError};
 use clock::{OsClock, RegionId};
 use geo_link::{
+    alarm::Alarm,
     limits::TUNNEL_REPLY_TIMEOUT,
     tunnel::{
         TunnelRefusal,
@@ -197,12 +198,12 @@ impl Gateways {
     /// Waits until a stream to this region should no longer use this gateway. After [`Suitability::Gone`] the stream
     /// has to be closed; after [`Suitability::Outranked`] it may end in good order, at a suitable time.
     pub async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Suitability {
+        let mut alarm = Alarm::default();
         loop {
-            // Together with the heartbeats of the streams.
             let now = self.clock.now();
-            let pause = now.next_tick(GATEWAY_RECHECK) - now.monotonic;
             match self.suitability(region, gateway) {
-                Suitability::Right => sleep(pause).await,
+                // Together with the heartbeats of the streams.
+                Suitability::Right => alarm.until(now.next_tick(GATEWAY_RECHECK), self.now()).await,
                 displaced => return displaced,
             }
         }

@@ -18,11 +18,13 @@
 //!
 //! All times are monotonic.
 
+mod heartbeats;
 #[cfg(test)]
 mod tests;
 
 use std::{collections::BTreeSet, time::Duration};
 
+pub use self::heartbeats::Heartbeats;
 use crate::limits::{BALLOT, ELECTION, WITNESS_WAIT};
 
 /// A vote, in Raft's order.

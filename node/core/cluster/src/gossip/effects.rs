@@ -31,6 +31,8 @@ pub(super) enum Due {
 pub(super) struct Effects {
     /// The time of the present turn.
     pub(super) now: Duration,
+    /// How far wall time is ahead of that.
+    pub(super) wall_lead: Duration,
     /// Whether another identity has begun since this was last checked.
     pub(super) has_rejoined: bool,
     /// The timer that spreads news, while there is none. It would wake an idle node more often than all others together.
@@ -44,6 +46,24 @@ impl Effects {
     pub(super) fn schedule(&mut self, after: Duration, due: Due) {
         self.sequence += 1;
         self.timers.insert((self.now + after, self.sequence), due);
+    }
+
+    /// Schedules a timer that repeats. It comes up to an eighth early, until it falls on a multiple of its period in
+    /// wall time.
+    pub(super) fn schedule_on_beat(&mut self, period: Duration, due: Due) {
+        let past = (self.now + self.wall_lead).as_nanos().checked_rem(period.as_nanos()).unwrap_or_default();
+        self.schedule(period - Duration::from_nanos_u128(past).min(period / 8), due);
+    }
+
+    /// Removes and returns the timer for the second half of a probe of this member.
+    pub(super) fn take_probe(&mut self, member: Identity) -> Option<Timer<Identity>> {
+        let (key, timer) = self.timers.iter().find_map(|(key, due)| match due {
+            Due::Protocol(timer @ Timer::SendIndirectProbe { probed_id, .. }) if *probed_id == member => {
+                Some((*key, timer.clone()))
+            }
+            _ => None,
+        })?;
+        self.timers.remove(&key).and(Some(timer))
     }
 
     /// Returns when the next timer is due.
@@ -117,6 +137,9 @@ impl Runtime<Identity> for Effects {
     }
 
     fn submit_after(&mut self, event: Timer<Identity>, after: Duration) {
-        self.schedule(after, Due::Protocol(event));
+        match event {
+            Timer::ProbeRandomMember(_) => self.schedule_on_beat(after, Due::Protocol(event)),
+            _ => self.schedule(after, Due::Protocol(event)),
+        }
     }
 }

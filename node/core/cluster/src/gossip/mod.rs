@@ -164,6 +164,12 @@ impl Gossip {
         unanswered.map(|doubt| (doubt.identity.node, doubt.identity.run)).collect()
     }
 
+    /// Sets how far wall time is ahead of monotonic time. Probes and knocks move to the multiples of their periods in
+    /// wall time, where they share a wake-up with other work.
+    pub const fn set_wall_lead(&mut self, lead: Duration) {
+        self.effects.wall_lead = lead;
+    }
+
     /// Updates the members after a change of the map. A node that is not in the map has no members.
     pub fn set_members(&mut self, now: Duration, map: &ClusterMap) {
         let me = self.foca.identity().node;
@@ -208,6 +214,13 @@ impl Gossip {
         });
         let bytes = packet.write().ok_or(GossipError::Malformed)?;
         let result = self.foca.handle_data(&bytes, &mut self.effects);
+        if matches!(packet.header.message, Message::Ack(_))
+            && let Some(timer) = self.effects.take_probe(from)
+        {
+            // The timer has nothing left to do, and need not wake the process. After an answer to an earlier probe it
+            // only asks other nodes sooner.
+            drop(self.foca.handle_timer(timer, &mut self.effects));
+        }
         self.heard.insert(from.node);
         self.notify_suspect(from);
         self.end_turn();
@@ -364,7 +377,7 @@ impl Gossip {
     /// next time.
     fn knock(&mut self) {
         self.effects.retain(|due| !matches!(due, Due::Knock));
-        self.effects.schedule(self.options.knock_period, Due::Knock);
+        self.effects.schedule_on_beat(self.options.knock_period, Due::Knock);
         let is_due =
             |member: &&Member<Identity>| member.state() == State::Down || !self.heard.contains(&member.id().node);
         let doors: BTreeMap<_, _> =

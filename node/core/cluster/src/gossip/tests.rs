@@ -57,16 +57,18 @@ fn broken_connection_speeds_up_detection_but_proves_nothing() {
 }
 
 #[test]
-fn idle_node_has_timers_only_for_probes_and_knocks() {
+fn idle_node_wakes_only_for_probes_and_knocks_on_one_beat() {
     try_seeds(|world| {
         world.run(10 * SECOND);
         let (node, mut timeouts) = (world.any_node(), BTreeSet::new());
         for _ in 0..1_000 {
             world.run(MILLISECOND);
-            timeouts.insert(world.process(node).poll_timeout());
+            // A timer counts if it is about to fire.
+            timeouts.extend(world.process(node).poll_timeout().filter(|at| *at <= world.now + MILLISECOND));
         }
-        // Two for each of five probes, two knocks, and the first of the next second.
-        assert!(timeouts.len() <= 13, "{timeouts:?}");
+        // Five probes and two knocks, of which one falls on a probe.
+        assert_eq!(timeouts.len(), 6, "{timeouts:?}");
+        assert!(timeouts.iter().all(|at| at.subsec_nanos().is_multiple_of(100_000_000)), "{timeouts:?}");
     });
 }
 
