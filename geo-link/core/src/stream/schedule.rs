@@ -9,7 +9,9 @@
 //! batch before the next heartbeat.
 //!
 //! A stream is *busy* while batches with many records follow closely. Records then do not postpone the heartbeat, and
-//! it is due every [`WATERMARKS_INTERVAL`]. So the batches in between need no new watermark.
+//! it is due every [`WATERMARKS_INTERVAL`]. So the batches in between need no new watermark. With a
+//! `watermark_delay`, neither do the batches of other streams that follow a new watermark within that time. If no later
+//! batch brings one, a heartbeat does, at the same interval.
 //!
 //! A batch costs every process on its way a wake-up. So while workers have to wait for a processor, busy streams
 //! [stretch](next_stretch) their `batch_delay`. That does not delay `WAIT`, or writes to a home.
@@ -47,6 +49,9 @@ pub(crate) struct Schedule {
     batch_delay: Duration,
     /// The same while the stream is busy.
     stretched_delay: Duration,
+    watermark_delay: Duration,
+    /// When changes were last sent with a new watermark.
+    vouched: Option<Duration>,
     /// When the feed is due to be polled.
     due: Duration,
     /// When a client last began to wait.
@@ -70,6 +75,8 @@ impl Schedule {
             idle_heartbeat: options.idle_heartbeat,
             batch_delay: options.batch_delay,
             stretched_delay: options.batch_delay,
+            watermark_delay: options.watermark_delay,
+            vouched: None,
             awaited: None,
             due: start,
             polled: None,
@@ -98,6 +105,12 @@ impl Schedule {
     /// Returns whether more records are so likely before the next batch that waiting for them costs a needless wake-up.
     pub(crate) const fn is_busy(&self) -> bool {
         self.is_busy
+    }
+
+    /// Returns whether the next batch may repeat the last watermark.
+    pub(crate) fn is_between_watermarks(&self, now: Now) -> bool {
+        let is_recent = self.vouched.is_some_and(|vouched| now.monotonic < vouched + self.watermark_delay);
+        (self.is_busy || is_recent) && !self.is_heartbeat_due(now)
     }
 
     /// Returns whether heartbeats are slowed down, so that every change of the store is news.
@@ -149,12 +162,16 @@ impl Schedule {
     pub(crate) fn note_polled(&mut self, now: Now, polled: Polled, records: usize) {
         let before = self.polled.replace(now.monotonic);
         let is_soon = before.is_some_and(|before| now.monotonic < before + self.stretched_delay * BUSY_DELAYS);
-        let was_busy = std::mem::replace(&mut self.is_busy, is_soon && records >= BUSY_RECORDS);
+        let was_between = self.is_between_watermarks(now);
+        self.is_busy = is_soon && records >= BUSY_RECORDS;
         self.has_news = polled == Polled::More;
-        if polled == Polled::Drained && (!was_busy || self.is_heartbeat_due(now)) {
+        if polled == Polled::Drained && !was_between {
+            self.vouched = (self.changed == now.monotonic && !self.watermark_delay.is_zero()).then_some(now.monotonic);
             let heartbeat = self.current_heartbeat();
             // Heartbeats of all streams fall on the same ticks, so that they share a wake-up.
             self.heartbeat_due = if records == 0 { now.next_tick(heartbeat) } else { now.monotonic + heartbeat };
+        } else if let Some(vouched) = self.vouched {
+            self.heartbeat_due = self.heartbeat_due.min(vouched + WATERMARKS_INTERVAL);
         }
         self.due = if self.has_news { now.monotonic } else { self.heartbeat_due };
     }

@@ -60,6 +60,24 @@ fn busy_link_sends_records_at_once_and_new_watermarks_at_intervals() {
 }
 
 #[test]
+fn slow_writes_share_a_watermark_and_the_last_one_gets_a_heartbeat() {
+    let options = SenderOptions { watermark_delay: 10 * STEP, ..SenderOptions::new("a", origin(1), START.wall) };
+    let mut schedule = Schedule::new(&options, Duration::ZERO);
+    schedule.note_polled(START, Polled::Drained, 0);
+    let repeats = [1, 5, 9, 13, 17].map(|ms| {
+        let now = START.after(ms * STEP);
+        let repeats = schedule.is_between_watermarks(now);
+        schedule.note_change(now);
+        schedule.note_polled(now, Polled::Drained, 1);
+        repeats
+    });
+    assert_eq!(repeats, [false, true, true, false, true]);
+    assert_eq!(schedule.due(), START.monotonic + 13 * STEP + WATERMARKS_INTERVAL);
+    schedule.hurry(START.after(18 * STEP));
+    assert!(!schedule.is_between_watermarks(START.after(18 * STEP)), "a client waits");
+}
+
+#[test]
 fn first_waiting_client_gets_a_batch_at_once_and_later_ones_share_one() {
     let options = SenderOptions::new("a", origin(1), START.wall);
     let (mut schedule, [first, second]) =

@@ -333,7 +333,7 @@ impl Sender {
 
     /// Returns whether the next batch may repeat the last watermark.
     pub fn is_between_watermarks(&self, now: Now) -> bool {
-        self.is_busy() && !self.is_heartbeat_due(now)
+        self.schedule.is_between_watermarks(now)
     }
 
     /// Returns how many bytes may still be pushed into the batch.

@@ -34,6 +34,9 @@ pub struct SenderOptions {
     pub batch_bytes: usize,
     /// The least time between two batches that are not full.
     pub batch_delay: Duration,
+    /// How long after a batch with changes and a new watermark the next ones may repeat that watermark, even if the
+    /// stream is not busy.
+    pub watermark_delay: Duration,
     /// The first pause before dialling again; it doubles with each failed attempt.
     pub reconnect_min: Duration,
     /// The longest pause before dialling again.
@@ -67,6 +70,7 @@ impl SenderOptions {
             window_bytes: 32 * 1024 * 1024,
             batch_bytes: 64 * 1024,
             batch_delay: Duration::from_millis(1),
+            watermark_delay: Duration::ZERO,
             reconnect_min: Duration::from_millis(50),
             reconnect_max: Duration::from_secs(5),
             timeout: Duration::from_secs(5),

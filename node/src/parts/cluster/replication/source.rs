@@ -20,7 +20,7 @@ use node_store::{Claim, Feed, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::{Followers, Shared, Target};
-use crate::limits::{FAREWELL, FEED_RECONNECT_MAX, FEED_SILENCE_MAX, FRONTIER_INTERVAL};
+use crate::limits::{FAREWELL, FEED_ANSWER_DELAY, FEED_RECONNECT_MAX, FEED_SILENCE_MAX, FRONTIER_INTERVAL};
 
 /// Keeps a connection until everything was sent or `ending` is cancelled.
 pub(super) async fn serve(shared: &Shared, target: Target, ending: &CancellationToken) {
@@ -73,6 +73,8 @@ fn options(shared: &Shared) -> SenderOptions {
     SenderOptions {
         batch_delay: shared.intervals.batch_delay,
         idle_heartbeat: shared.intervals.idle_heartbeat,
+        // The other end would not answer more of them.
+        watermark_delay: FEED_ANSWER_DELAY,
         reconnect_max: FEED_RECONNECT_MAX,
         timeout: FEED_SILENCE_MAX,
         // Within a region, processor time is scarcer than bandwidth.
