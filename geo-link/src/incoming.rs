@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use clock::{Now, Time};
 use geo_link_core::{
-    limits::ANSWER_DELAY,
+    limits::{ANSWER_DELAY, IDLE_ANSWER_DELAY},
     link::{CloneProgress, Incoming, LinkId, Wish},
     stream::{
         Applied, BodyError, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Section,
@@ -48,6 +48,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         timeout: region.options.timeout,
         frame_bytes_max: region.options.frame_bytes_max,
         answer_delay: ANSWER_DELAY,
+        idle_answer_delay: IDLE_ANSWER_DELAY,
         ..ReceiverOptions::new(origin, birth)
     };
     let mut link = Link {

@@ -217,6 +217,9 @@ pub const APPLIED_BYTES_PER_SECOND_MIN: u64 = 16 << 20;
 /// The first batch after this time is answered. Without one, the answer follows after twice the time.
 pub const ANSWER_DELAY: Duration = Duration::from_millis(120);
 
+/// The same once only watermarks have arrived for [`IDLE_AFTER`]. Twice this time is less than [`KEEPALIVE`].
+pub const IDLE_ANSWER_DELAY: Duration = Duration::from_millis(480);
+
 /// The bytes of batches after which an answer is not delayed, so that the sender's window stays open.
 pub const UNANSWERED_BYTES_MAX: usize = 32 * 1024;
 

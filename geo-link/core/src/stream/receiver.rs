@@ -34,8 +34,8 @@ use node_store::{FeedItem, Fill, Seen};
 
 use crate::{
     limits::{
-        DATABASES_SINCE, FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, KEEPALIVE,
-        LACK_FRAME_BYTES_MAX, MESSAGES_SINCE, UNANSWERED_BYTES_MAX,
+        DATABASES_SINCE, FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, IDLE_AFTER,
+        KEEPALIVE, LACK_FRAME_BYTES_MAX, MESSAGES_SINCE, UNANSWERED_BYTES_MAX,
     },
     stream::{
         Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
@@ -64,6 +64,8 @@ pub struct ReceiverOptions {
     pub authority: Authority,
     /// The least time between two answers, unless the sender may be waiting for one.
     pub answer_delay: Duration,
+    /// The same after only watermarks have arrived for some seconds. It has no effect unless it is longer.
+    pub idle_answer_delay: Duration,
 }
 
 /// Which statements a sender may make, in addition to the records that it sends.
@@ -88,6 +90,7 @@ impl ReceiverOptions {
             frame_bytes_max: FRAME_BYTES_MAX,
             authority: Authority::Own,
             answer_delay: Duration::ZERO,
+            idle_answer_delay: Duration::ZERO,
         }
     }
 }
@@ -162,9 +165,12 @@ pub struct Receiver {
     pub(super) ages: Ages,
     /// The last watermark of the sender's own origin in the batch that is being applied.
     vouched: Option<Time>,
-    has_watermark: bool,
+    /// The number of watermarks in that batch.
+    watermarks: usize,
     /// The batch before it had one.
     had_watermark: bool,
+    /// When a batch with other items was last applied.
+    changed: Duration,
     /// What the sender has seen, as last reported.
     sender_seen: Seen,
     /// The number of the last welcome that was sent; batches that answer an earlier one are ignored.
@@ -230,8 +236,9 @@ impl Receiver {
             applied: 0,
             ages: Ages::default(),
             vouched: None,
-            has_watermark: false,
+            watermarks: 0,
             had_watermark: false,
+            changed: now.monotonic,
             sender_seen: Seen::new(),
             round: 0,
             is_held_behind: false,
@@ -411,7 +418,7 @@ impl Receiver {
         self.check_authority(item, speaker)?;
         self.ages.note(item, speaker);
         if let FeedItem::Watermark { origin, time } = item {
-            self.has_watermark = true;
+            self.watermarks += 1;
             self.vouched = (*origin == speaker).then_some(*time).or(self.vouched);
         }
         Ok(())
@@ -444,26 +451,30 @@ impl Receiver {
     pub fn applied(&mut self, now: Now, batch: Batch) -> Applied {
         self.applied = self.applied.max(batch.envelope.sequence);
         self.unanswered_bytes += batch.packed.wire_bytes;
+        if batch.packed.count != self.watermarks {
+            self.changed = now.monotonic;
+        }
         // The sender may be waiting: to learn the round trip, to send more, or to know that it has caught up.
-        let had_watermark = std::mem::replace(&mut self.had_watermark, self.has_watermark);
-        self.owes_answer |= !(self.has_watermark && had_watermark)
+        let had_watermark = std::mem::replace(&mut self.had_watermark, self.watermarks > 0);
+        self.owes_answer |= !(self.had_watermark && had_watermark)
             || batch.is_timed
             || self.unanswered_bytes >= UNANSWERED_BYTES_MAX
-            || now.monotonic >= self.answered + self.options.answer_delay;
+            || now.monotonic >= self.answered + self.answer_delay();
         self.note_forwarded(now, batch)
     }
 
     /// Notes that all items of the batch were forwarded to other nodes, which have not applied them yet.
     pub fn note_forwarded(&mut self, now: Now, batch: Batch) -> Applied {
-        self.caught_up = self.caught_up.or(self.has_watermark.then_some(batch.envelope.sequence));
-        if self.has_watermark {
+        let has_watermark = std::mem::take(&mut self.watermarks) > 0;
+        self.caught_up = self.caught_up.or(has_watermark.then_some(batch.envelope.sequence));
+        if has_watermark {
             self.silence.set_patience(Duration::ZERO);
         }
         let applied = Applied {
             raw_bytes: batch.packed.raw_bytes,
             wire_bytes: batch.packed.wire_bytes,
             delay: self.ages.take_oldest().map(|oldest| now.wall.since(oldest)),
-            has_watermark: std::mem::take(&mut self.has_watermark),
+            has_watermark,
             vouched: self.vouched.take().map(|until| Vouched { until, sent: batch.envelope.sent }),
         };
         self.unpacker.recycle(batch);
@@ -617,7 +628,12 @@ impl Receiver {
 
     /// Returns when the next answer is due at the latest, in monotonic time.
     fn answer_at(&self) -> Duration {
-        self.answered + if self.unanswered_bytes > 0 { 2 * self.options.answer_delay } else { KEEPALIVE }
+        self.answered + if self.unanswered_bytes > 0 { 2 * self.answer_delay() } else { KEEPALIVE }
+    }
+
+    fn answer_delay(&self) -> Duration {
+        let ReceiverOptions { answer_delay, idle_answer_delay, .. } = self.options;
+        if self.answered >= self.changed + IDLE_AFTER { answer_delay.max(idle_answer_delay) } else { answer_delay }
     }
 
     fn reads_base(&self) -> bool {

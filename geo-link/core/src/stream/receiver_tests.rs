@@ -478,3 +478,20 @@ fn answers_are_delayed_only_while_the_sender_keeps_up() {
     assert_eq!(receiver.poll_timeout(START), Some(START.monotonic + 301 * MS));
     assert_eq!(answers(&mut receiver, START.after(301 * MS))[0].sequence, full + 1);
 }
+
+#[test]
+fn idle_stream_is_answered_less_often_until_a_record_arrives() {
+    let mut receiver = streaming();
+    (receiver.options.answer_delay, receiver.options.idle_answer_delay) = (100 * MS, 500 * MS);
+    let items = [record(START.wall), FeedItem::Watermark { origin: origin(1), time: START.wall }];
+    let is_answered = |sequence: &u32| {
+        let (now, items) = (START.after(*sequence * 50 * MS), &items[usize::from(*sequence != 123)..]);
+        receiver.handle_frame(now, FrameKind::Batch, &batch_of((*sequence).into(), items)).unwrap();
+        let batch = receiver.poll_batch(now).unwrap();
+        items.iter().for_each(|item| receiver.check(item).unwrap());
+        receiver.applied(now, batch);
+        !answers(&mut receiver, now).is_empty()
+    };
+    let answered: Vec<_> = (1..128).filter(is_answered).skip_while(|sequence| *sequence < 99).collect();
+    assert_eq!(answered, [99, 101, 111, 121, 123, 125, 127]);
+}
