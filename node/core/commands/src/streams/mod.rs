@@ -154,7 +154,7 @@ fn write_all<T>(
 fn write_entry(reply: &mut Reply<'_>, entry: Entry<'_>) {
     reply.array(2);
     entry.id.write(reply);
-    reply.array(entry.words().count());
+    reply.array(entry.word_count());
     entry.words().for_each(|word| reply.bulk(word));
 }
 

@@ -66,6 +66,21 @@ fn removing_a_large_group_or_most_entries_leaves_the_rest_as_it_was() {
 }
 
 #[test]
+fn capped_stream_takes_less_than_its_field_names_unless_it_turns_over_within_a_second() {
+    for pause_ms in [0, 10] {
+        let (mut server, name) = (Server::new(), "n".repeat(100));
+        for id in 1..=3_000 {
+            server.send(&format!("XADD s MAXLEN 1000 {id} {name} {id}"));
+            server.wait_ms(pause_ms);
+        }
+        let entries: Vec<_> = (2_001..=3_000).map(|id| format!("['{id}-0', ['{name}', '{id}']]")).collect();
+        server.gives(&[("XRANGE s - +", &format!("[{}]", entries.join(", ")))]);
+        let bytes: usize = server.send("MEMORY USAGE s").parse().unwrap();
+        assert_eq!(bytes < 1_000 * name.len() / 3, pause_ms > 0, "{bytes} bytes");
+    }
+}
+
+#[test]
 fn only_entries_that_are_idle_are_claimed() {
     let mut server = Server::new();
     server.gives(&[("XADD s 1 a 1", "'1-0'"), ("XADD s 2 a 2", "'2-0'"), ("XGROUP CREATE s g 0", "OK")]);

@@ -31,7 +31,7 @@ pub(crate) struct Reading {
 
 impl Reading {
     pub(crate) fn of(stream: Stored<'_>, arrived: Time) -> Self {
-        let last = stream.view().last().map(|(name, _)| name.into()).unwrap_or_default();
+        let last = stream.view().with_last_name(|name| name.into()).unwrap_or_default();
         Self { latest: stream.head().latest.clone(), last, arrived }
     }
 

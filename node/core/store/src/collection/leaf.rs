@@ -164,6 +164,12 @@ impl<'a> Leaf<'a> {
         self.base().and_then(|base| packed.unpack(base)).expect("a stored leaf has valid stamps")
     }
 
+    /// Returns the bytes from the value of a member on.
+    #[inline(always)]
+    pub(super) fn onward(self, packed: &Packed<'a>) -> &'a [u8] {
+        &self.0[packed.span.end - packed.stamp.len() - packed.tally.len() - packed.value.map_or(0, <[u8]>::len)..]
+    }
+
     /// Returns whether the bytes are a leaf of this shape, and no stamp in it lies above `greatest`.
     pub(super) fn is_valid(self, shape: Shape, greatest: Stamp) -> bool {
         let is_valid = |packed: &Packed<'_>| {

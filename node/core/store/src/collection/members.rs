@@ -4,7 +4,7 @@
 //! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire, and in a stream
 //! the pending entries by their consumers. It is derived, and never sent.
 
-use std::mem;
+use std::{cell::RefCell, mem, time::Duration};
 
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
@@ -14,17 +14,18 @@ use super::{
     ending::{self, Expiries},
     leaf::{Leaf, Member, Unpacking},
     order::{Order, Place, Shape, Spot, number_of},
-    page::Page,
+    page::{Marked, PAGE_MEMBERS_MAX, Page},
     patches::Image,
+    sealed::Sealed,
     tally::Tally,
     tree::{Node, Summary, purge_page},
-    trim::TRIM,
+    trim::{TRIM, TRIMMABLE},
     view::{Pair, View},
 };
 use crate::{
     limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX},
     records::Expiry,
-    types::stream::owner_of,
+    types::stream::{Stream, owner_of},
 };
 
 /// The members of a collection, with the removed ones that are not forgotten yet.
@@ -62,9 +63,47 @@ pub(super) struct Large {
     sifted: Option<Sifted>,
     /// What readers get of a patched string, unless it has to be built anew.
     pub(super) image: Option<Box<Image>>,
+    /// The first members of the sealed pages that have a copy.
+    copied: RefCell<Vec<Place>>,
 }
 
+/// Sealing stays this far behind an addition, in entries, but at most a 64th of the stream. Feeds and the late entries
+/// of other regions then mostly find open pages.
+const UNSEALED_MAX: usize = 2_048;
+const UNSEALED_SHARE: usize = 64;
+/// It looks at this many entries, so it also finds pages that late entries have unsealed.
+const SEALING_SPAN: usize = 1_024;
+/// A stream that loses its entries sooner is not sealed. That would cost more time than it saves memory.
+const SEALED_LIFE_MIN: Duration = Duration::from_secs(1);
+
 impl Large {
+    /// Returns all members of a sealed page. See [`Members::drop_copies`].
+    #[cold]
+    pub(super) fn copy_of<'a>(&self, sealed: &'a Sealed) -> Marked<'a> {
+        sealed.copy(|| self.copied.borrow_mut().push(Order::ByName.spot(sealed.first_name(), &[]).into()))
+    }
+
+    #[cold]
+    fn drop_copies(&mut self) {
+        self.copied.take().iter().for_each(|first| self.named.drop_copy(first.spot()));
+    }
+
+    /// Seals pages before an entry that was just added to a stream, and whose stamp has this time.
+    #[cold]
+    fn seal_before(&mut self, spot: Spot<'_>, added: Time) {
+        let view = View::of_large(Shape::Stream, self);
+        let first = view.rank_of(&[TRIMMABLE]);
+        let oldest = view.at(first).and_then(|(name, _)| view.member(name));
+        if oldest.is_some_and(|it| added < it.stamp.time.after(SEALED_LIFE_MIN)) && Stream(view).removed() > 0 {
+            return;
+        }
+        let own = self.named.read().ranked_page_of(spot).1;
+        let end = own.saturating_sub(((view.len() - first) / UNSEALED_SHARE).min(UNSEALED_MAX));
+        // Trims keep changing the first page of entries. It gets only one turn.
+        let start = end.saturating_sub(SEALING_SPAN).max(first + PAGE_MEMBERS_MAX).min(end.saturating_sub(1));
+        self.named.seal(start..end);
+    }
+
     /// As [`Node::add_run`], for pending entries of a stream.
     fn add_pending(&mut self, names: &[&[u8]], first: Member<'_>, touched: u64) -> usize {
         let value = first.value.unwrap_or_default();
@@ -253,9 +292,27 @@ impl Members {
         self.large.as_deref().map_or(0, |large| of(large) + sifted(large) + image(large))
     }
 
+    /// Frees the copies of sealed pages. They are not counted, so none may outlast the change that has needed it.
+    #[inline]
+    pub(crate) fn drop_copies(&mut self) {
+        let Some(large) = self.large.as_deref_mut().filter(|_| self.shape == Shape::Stream) else { return };
+        if !large.copied.get_mut().is_empty() {
+            large.drop_copies();
+        }
+        if let Some(kept) = large.sifted.as_mut().and_then(|sifted| sifted.kept.large.as_mut()) {
+            kept.drop_copies();
+        }
+    }
+
     /// Returns the memory of the members of a large collection, in bytes.
     pub(super) fn member_bytes(&self) -> usize {
         self.large.as_ref().map_or(0, |large| large.named.summary.bytes)
+    }
+
+    /// As [`member_bytes`](Self::member_bytes), by a look at each page.
+    #[cfg(test)]
+    pub(super) fn measured_bytes(&self) -> usize {
+        self.large.as_ref().map_or(0, |large| large.named.measured_bytes())
     }
 
     /// Takes the present image of a patched string. The collection is large afterwards, since only that has room for one.
@@ -414,13 +471,19 @@ impl Members {
             (number, seeded_digest(seed, value, expiry))
         };
         let removed = large.named.summary.removed();
-        let before = large.named.change(order, spot, |page, summary, _| {
+        let (before, is_rebuilt) = large.named.change_noting(order, spot, |page, summary, _| {
             summary.touched = touched;
             replace_in((page, summary), order, (name, spot.number), member, look)
         });
         let more_removed = large.named.summary.removed().wrapping_sub(removed);
         large.removed_bytes = large.removed_bytes.wrapping_add(more_removed.wrapping_mul(Member::removed_bytes(name)));
         let value = member.and_then(|member| member.value);
+        if is_rebuilt
+            && shape == Shape::Stream
+            && let Some(added) = member.filter(|_| value.is_some() && name.first() == Some(&TRIMMABLE))
+        {
+            large.seal_before(spot, added.stamp.time);
+        }
         let after = member.zip(value).map(|(member, value)| look(value, member.tally));
         let digest = |it: Option<(_, u64)>| it.map_or(0, |(_, digest)| digest);
         large.digest = large.digest.wrapping_add(digest(after)).wrapping_sub(digest(before));
@@ -482,6 +545,7 @@ impl Members {
             lifted: None,
             sifted: None,
             image: None,
+            copied: RefCell::default(),
         }));
         Leaf(&page.bytes).members().for_each(|member| _ = self.set(member));
     }

@@ -24,6 +24,7 @@
 //! share     the increments of a primary
 //! tally     the increments of a member
 //! page      a leaf with marks for searches
+//! sealed    a page of a stream that no longer changes
 //! tree      pages of a large collection
 //! view      reading members
 //! members   changing them
@@ -60,6 +61,7 @@ mod patches;
 mod piece;
 mod remainder;
 mod removals;
+mod sealed;
 mod share;
 mod staged;
 mod tally;

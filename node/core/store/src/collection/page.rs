@@ -8,6 +8,8 @@ use smallvec::SmallVec;
 use super::{
     leaf::{self, Leaf, Member, Packed, Packing, Sought},
     order::{HASH_STEP, Order, Place},
+    sealed::Sealed,
+    trim::TRIMMABLE,
 };
 use crate::cpu::{LINE, equal_bytes, prefetch, same_key};
 
@@ -47,6 +49,8 @@ struct Marks {
 pub(super) struct Marked<'a> {
     pub(super) leaf: Leaf<'a>,
     marks: Option<&'a Marks>,
+    /// If the page is sealed, the leaf has only its first member.
+    pub(super) sealed: Option<&'a Sealed>,
 }
 
 /// The ends of a page that are also ends of its branch.
@@ -109,7 +113,12 @@ impl Marks {
 
 impl<'a> Marked<'a> {
     pub(super) const fn unmarked(leaf: Leaf<'a>) -> Self {
-        Self { leaf, marks: None }
+        Self { leaf, marks: None, sealed: None }
+    }
+
+    #[inline]
+    pub(super) fn of_sealed(sealed: &'a Sealed) -> Self {
+        Self { leaf: sealed.first(), marks: None, sealed: Some(sealed) }
     }
 
     /// As [`Leaf::seek`]. `number` is that of the member's spot.
@@ -206,10 +215,18 @@ impl<'a> Marked<'a> {
 }
 
 impl Page {
+    /// Returns a page of live members that begin at these offsets, in an order that is not hashed.
+    pub(super) fn of_live(bytes: Vec<u8>, offsets: &[usize]) -> Self {
+        let (count, live) = (offsets.len() as u8, (1 << offsets.len()) - 1);
+        let mut marks = Box::new(Marks { count, live, ..Marks::new() });
+        marks.offsets.iter_mut().zip(offsets).for_each(|(mark, offset)| *mark = *offset as u16);
+        Self { bytes, marks: Some(marks) }
+    }
+
     #[inline]
     pub(super) fn read(&self) -> Marked<'_> {
         let marks = self.marks.as_deref().filter(|_| self.bytes.len() <= u16::MAX.into());
-        Marked { leaf: Leaf(&self.bytes), marks }
+        Marked { leaf: Leaf(&self.bytes), marks, sealed: None }
     }
 
     /// Returns the memory of the page, in bytes.
@@ -299,7 +316,8 @@ impl Page {
     /// Returns where the later part of the page begins, and both parts. Returns `None` if all members have one place.
     ///
     /// A list, or a sorted set of times, grows at one of its `ends`, and the pending entries of a stream grow at one
-    /// place. The page is split there, so pages are full.
+    /// place. The page is split there, so pages are full. The entries of a stream get pages of their own, which can be
+    /// sealed.
     pub(super) fn halves(&self, order: Order, count: usize, ends: Ends) -> Option<(Place, [Counted; 2])> {
         let leaf = Leaf(&self.bytes);
         if order == Order::Hashed {
@@ -310,7 +328,11 @@ impl Page {
             let part = |is_later| self.select(|index| (hashes[index] >= number) == is_later);
             return Some((Place { number, ..Place::default() }, [part(false), part(true)]));
         }
+        let is_other = |offset: &u16| leaf.packed_at((*offset).into()).name.first() != Some(&TRIMMABLE);
+        let named = self.read().marks.filter(|_| order == Order::ByName);
+        let others = named.map_or(0, |marks| marks.offsets[..count].partition_point(is_other));
         let middle = match self.marks.as_ref().and_then(|marks| Some((usize::from(marks.added?), marks.is_rising))) {
+            _ if (1..count).contains(&others) => others,
             Some((0, _)) if ends.is_first => 1,
             Some((added, is_rising)) if (ends.is_last || is_rising) && added + 1 == count => added,
             Some((added, true)) if (count / 2..count).contains(&added) => added + 1,

@@ -3,7 +3,7 @@
 //! Each node has a [`Summary`] of what lies below it. So a rank, the changes since a time, and the removed members that
 //! are due are all found without visiting the rest. No operation moves more than a few nodes.
 
-use std::mem;
+use std::{mem, ops::Range};
 
 use clock::Time;
 
@@ -12,6 +12,7 @@ use super::{
     name::Name,
     order::{Order, Place, Spot},
     page::{Counted, Ends, Marked, PAGE_MEMBERS_MAX, Page},
+    sealed::Sealed,
 };
 
 /// A leaf with more bytes is split. A change moves the bytes that follow it.
@@ -33,6 +34,7 @@ pub(super) struct Node {
 #[derive(Debug)]
 enum Body {
     Leaf(Page),
+    Sealed(Sealed),
     Branch(Vec<Node>),
 }
 
@@ -118,6 +120,7 @@ impl Node {
     pub(super) fn read(&self) -> Branching<'_> {
         match &self.body {
             Body::Leaf(page) => Branching::Leaf(page.read()),
+            Body::Sealed(sealed) => Branching::Leaf(Marked::of_sealed(sealed)),
             Body::Branch(children) => Branching::Branch(children),
         }
     }
@@ -130,11 +133,24 @@ impl Node {
         spot: Spot<'_>,
         change: impl FnOnce(&mut Page, &mut Summary, Option<&Place>) -> T,
     ) -> T {
+        self.change_noting(order, spot, change).0
+    }
+
+    /// As [`change`](Self::change). Also returns whether the leaf was unsealed or split.
+    #[inline]
+    pub(super) fn change_noting<T>(
+        &mut self,
+        order: Order,
+        spot: Spot<'_>,
+        change: impl FnOnce(&mut Page, &mut Summary, Option<&Place>) -> T,
+    ) -> (T, bool) {
         let (mut path, mut depth, mut end, mut node) = ([0; DEPTH_MAX], 0, None, &mut *self);
+        let mut was_sealed = false;
         let (page, summary) = loop {
-            match &mut node.body {
-                Body::Leaf(page) => break (page, &mut node.summary),
-                Body::Branch(children) => {
+            match node.body {
+                Body::Leaf(ref mut page) => break (page, &mut node.summary),
+                Body::Sealed(ref mut sealed) => (node.body, was_sealed) = (Body::Leaf(sealed.unseal()), true),
+                Body::Branch(ref mut children) => {
                     let index = child_of(children, spot);
                     let (child, later) = children[index..].split_first_mut().expect("a branch has children");
                     end = later.first().map(|next| &next.first).or(end);
@@ -159,7 +175,47 @@ impl Node {
             self.balance_along(&path[..depth], order);
             self.balance_root(order);
         }
-        result
+        (result, was_sealed || load > LOAD_MAX)
+    }
+
+    /// Seals the leaves of a stream that have a live member with one of these ranks, as far as they can be.
+    pub(super) fn seal(&mut self, ranks: Range<usize>) {
+        let Self { summary, body, .. } = self;
+        match body {
+            // One large entry would gain nothing.
+            Body::Leaf(page) if summary.live == summary.all && summary.all > 1 => {
+                let Some((sealed, newest)) = Sealed::of(Leaf(&page.bytes)) else { return };
+                let bytes = sealed.size() + size_of::<Self>();
+                if bytes < summary.bytes {
+                    *summary = Summary { bytes, newest, oldest_removed: Time::MAX, ..*summary };
+                    *body = Body::Sealed(sealed);
+                }
+            }
+            Body::Leaf(_) | Body::Sealed(_) => {}
+            Body::Branch(children) => {
+                let mut start = 0;
+                for child in children {
+                    let (end, before) = (start + child.summary.live as usize, child.summary.bytes);
+                    if ranks.start < end && start < ranks.end && !matches!(child.body, Body::Sealed(_)) {
+                        child.seal(ranks.start.saturating_sub(start)..ranks.end - start);
+                        summary.bytes -= before - child.summary.bytes;
+                    }
+                    start = end;
+                }
+            }
+        }
+    }
+
+    /// Drops the copy of the page to which a spot belongs, if that is sealed.
+    pub(super) fn drop_copy(&mut self, spot: Spot<'_>) {
+        match &mut self.body {
+            Body::Leaf(_) => {}
+            Body::Sealed(sealed) => sealed.drop_copy(),
+            Body::Branch(children) => {
+                let index = child_of(children, spot);
+                children[index].drop_copy(spot);
+            }
+        }
     }
 
     /// Adds members below this root that differ only in their names. These ascend, in an order that is not hashed.
@@ -205,6 +261,7 @@ impl Node {
     fn purge_below(&mut self, order: Order, until: Time, look: &mut dyn FnMut(Member<'_>)) {
         match &mut self.body {
             Body::Leaf(page) => purge_page(page, &mut self.summary, until, look),
+            Body::Sealed(_) => {}
             Body::Branch(children) => {
                 let is_due = |oldest: Time| oldest <= until && oldest < Time::MAX;
                 if let Some(index) = children.iter().position(|child| is_due(child.summary.oldest_removed)) {
@@ -213,6 +270,17 @@ impl Node {
                 }
                 self.summary = sum(children);
             }
+        }
+    }
+
+    /// Returns what the summary should say of the memory.
+    #[cfg(test)]
+    pub(super) fn measured_bytes(&self) -> usize {
+        match &self.body {
+            Body::Leaf(_) if self.summary.bytes == 0 => 0,
+            Body::Leaf(page) => page.size() + size_of::<Self>(),
+            Body::Sealed(sealed) => sealed.measured_bytes() + size_of::<Self>(),
+            Body::Branch(children) => children.iter().map(Self::measured_bytes).sum(),
         }
     }
 
@@ -246,6 +314,8 @@ impl Node {
     fn load(&self) -> usize {
         match &self.body {
             Body::Leaf(page) => load_of(page, &self.summary),
+            // So it is neither split nor united.
+            Body::Sealed(_) => LOAD_MAX,
             Body::Branch(children) => children.len() * (LOAD_MAX / CHILDREN_MAX),
         }
     }
@@ -258,6 +328,7 @@ impl Node {
                 let (middle, [earlier, later]) = page.halves(order, self.summary.all as usize, ends)?;
                 (Self::of_page(earlier, first, self.summary), Self::of_page(later, middle, self.summary))
             }
+            Body::Sealed(_) => return None,
             Body::Branch(children) => {
                 let later = children.split_off(children.len() / 2);
                 children.shrink_to_fit();
@@ -450,7 +521,7 @@ impl<'a> Branching<'a> {
         self,
         from: Spot<'_>,
         enters: impl Fn(&Summary) -> bool,
-        mut visit: impl FnMut(Leaf<'a>) -> bool,
+        mut visit: impl FnMut(Marked<'a>) -> bool,
     ) -> Option<Place> {
         self.walk_below(from, &enters, &mut visit).err().flatten().cloned()
     }
@@ -460,10 +531,10 @@ impl<'a> Branching<'a> {
         self,
         from: Spot<'_>,
         enters: &impl Fn(&Summary) -> bool,
-        visit: &mut impl FnMut(Leaf<'a>) -> bool,
+        visit: &mut impl FnMut(Marked<'a>) -> bool,
     ) -> Result<(), Option<&'a Place>> {
         let children = match self {
-            Self::Leaf(page) => return if visit(page.leaf) { Ok(()) } else { Err(None) },
+            Self::Leaf(page) => return if visit(page) { Ok(()) } else { Err(None) },
             Self::Branch(children) => children,
         };
         let mut entered =

@@ -13,6 +13,7 @@ use super::{
     order::{HASH_STEP, Order, Place, Shape, Spot, number_of},
     page::Marked,
     patches::Image,
+    sealed::Sealed,
     tally::Tally,
     tree::{Branching, Summary},
 };
@@ -119,19 +120,19 @@ impl<'a> View<'a> {
 
     /// Returns the member of a rank.
     pub fn at(&self, rank: usize) -> Option<Pair<'a>> {
-        let (page, before) = self.ranked().page_at(rank, self.live);
+        let (page, before) = self.page_at(rank);
         page.packed_from(before).next()?.shown(self.now_ms)
     }
 
     /// Returns the member of the last rank.
     #[inline]
     pub fn last(&self) -> Option<Pair<'a>> {
-        self.ranked().last_page().last_live()?.shown(self.now_ms)
+        self.whole(self.ranked().last_page(), |_| true).last_live()?.shown(self.now_ms)
     }
 
     /// As [`at`](Self::at), with the name even if it is a position in a list.
     pub fn element_at(&self, rank: usize) -> Option<(Name<'a>, &'a [u8])> {
-        let (page, before) = self.ranked().page_at(rank, self.live);
+        let (page, before) = self.page_at(rank);
         let member = page.leaf.unpack(&page.packed_from(before).next()?);
         Some((member.name, member.value?))
     }
@@ -163,18 +164,18 @@ impl<'a> View<'a> {
 
     #[inline(always)]
     fn walk_from(&self, rank: usize) -> Ascending<'a> {
-        Ascending { members: Leaf::default().packed(), tree: self.ranked(), rank, end: self.live, now_ms: self.now_ms }
+        Ascending { members: Leaf::default().packed(), view: *self, rank }
     }
 
     /// Returns the members below a rank, the last one first.
     pub fn descending(&self, end: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
         const STEP: usize = 32;
-        let (ranked, live, mut members) = (self.ranked(), self.live, SmallVec::<[Pair<'a>; STEP]>::new());
-        let mut end = end.min(live);
+        let (view, mut members) = (*self, SmallVec::<[Pair<'a>; STEP]>::new());
+        let mut end = end.min(self.live);
         iter::from_fn(move || {
             end = end.checked_sub(1)?;
             if members.is_empty() {
-                let (page, before) = ranked.page_at(end, live);
+                let (page, before) = view.page_at(end);
                 let count = STEP.min(before + 1);
                 members.extend(page.packed_from(before + 1 - count).live().take(count));
             }
@@ -199,9 +200,37 @@ impl<'a> View<'a> {
     fn locate(&self, name: &[u8]) -> (usize, Packing<'a>) {
         let spot = Order::ByName.spot(name, &[]);
         let (page, rank) = self.named().ranked_page_of(spot);
-        let (index, found) = page.seek(Order::ByName, name, spot.number);
+        let (index, members) = self.locate_in(page, spot);
+        (rank + index, members)
+    }
+
+    /// Returns the number of live members before a spot in its page, and some of the members from there on.
+    #[inline]
+    pub(super) fn locate_in(&self, page: Marked<'a>, spot: Spot<'_>) -> (usize, Packing<'a>) {
+        let later = page.sealed.filter(|sealed| spot.name > sealed.first_name());
+        if let Some(index) = later.and_then(|sealed| sealed.table().count_before(spot.name)) {
+            return (index, Leaf::default().packed());
+        }
+        let page = self.whole(page, |_| later.is_some());
+        let (index, found) = page.seek(Order::ByName, spot.name, spot.number);
         let offset = found.map_or_else(|offset| offset, |packed| packed.span.start);
-        (rank + page.live_before(index), page.leaf.packed_from(offset))
+        (page.live_before(index), page.leaf.packed_from(offset))
+    }
+
+    /// Returns the page with the member of a rank, and how many live members come before it there.
+    #[inline(always)]
+    fn page_at(&self, rank: usize) -> (Marked<'a>, usize) {
+        let (page, before) = self.ranked().page_at(rank, self.live);
+        (self.whole(page, |_| before > 0), before)
+    }
+
+    /// Returns the copy of a sealed page if more than its first member `is_needed`, and otherwise the page.
+    #[inline(always)]
+    fn whole(&self, page: Marked<'a>, is_needed: impl FnOnce(&Sealed) -> bool) -> Marked<'a> {
+        match (page.sealed, self.large) {
+            (Some(sealed), Some(large)) if is_needed(sealed) => large.copy_of(sealed),
+            _ => page,
+        }
     }
 
     /// Visits about `count` members of a hash, a set or a sorted set. Returns the cursor of the next call. Zero begins
@@ -209,7 +238,7 @@ impl<'a> View<'a> {
     /// means the same on all nodes.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Pair<'a>)) -> u64 {
         let (from, mut left) = (Spot { number: cursor.saturating_mul(HASH_STEP), name: &[] }, count);
-        let visit = |leaf: Leaf<'a>| {
+        let visit = |Marked { leaf, .. }: Marked<'a>| {
             let live = leaf.packed().filter(|packed| packed.value.is_some());
             left = left.saturating_sub(live.map(|packed| packed.shown(self.now_ms).map(&mut visit)).count());
             left > 0
@@ -234,7 +263,7 @@ impl<'a> View<'a> {
     }
 
     /// Visits the members from one place to another, or to the end, with the removed ones.
-    pub(super) fn visit_range(&self, from: &Place, to: Option<&Place>, mut visit: impl FnMut(Member<'a>)) {
+    pub(super) fn visit_range(&self, from: &Place, to: Option<&Place>, mut visit: impl FnMut(Member<'_>)) {
         self.changes(from, (Time::ZERO, 0), |members| {
             let mut is_in_range = true;
             for member in members {
@@ -256,12 +285,22 @@ impl<'a> View<'a> {
         &self,
         from: &Place,
         (time, touched): (Time, u64),
-        mut visit: impl FnMut(Unpacking<'a>) -> bool,
+        mut visit: impl FnMut(Unpacking<'_>) -> bool,
     ) -> Option<Place> {
         let lifted = self.large.and_then(|large| large.lifted);
         let are_all_new = lifted.is_some_and(|stamp| stamp.time >= time);
         let enters = |summary: &Summary| are_all_new || summary.newest >= time && summary.touched >= touched;
-        self.named().walk(from.spot(), enters, |leaf| visit(leaf.lifted_members(lifted)))
+        self.named().walk(from.spot(), enters, |page| {
+            let unsealed = page.sealed.map(Sealed::page);
+            visit(unsealed.as_ref().map_or(page.leaf, |page| Leaf(&page.bytes)).lifted_members(lifted))
+        })
+    }
+
+    /// As [`changes`](Self::changes) for all members, which `visit` may keep.
+    pub(super) fn lend_all(&self, mut visit: impl FnMut(Unpacking<'a>)) {
+        let lifted = self.large.and_then(|large| large.lifted);
+        let visit = |page| (visit(self.whole(page, |_| true).leaf.lifted_members(lifted)), true).1;
+        self.named().walk(Spot::default(), |_| true, visit);
     }
 
     /// Returns a number that is the same wherever the members have the same names, values and expiries.
@@ -317,7 +356,7 @@ impl<'a> View<'a> {
             None => (self.leaf, self.leaf.seek(order, name, order.number_in_leaf(name))),
             Some(large) => {
                 let spot = order.spot(name, &[]);
-                let page = large.named.read().page_of(spot);
+                let page = self.whole(large.named.read().page_of(spot), |sealed| name > sealed.first_name());
                 (page.leaf, page.seek(order, name, spot.number))
             }
         };
@@ -337,7 +376,7 @@ impl<'a> View<'a> {
 
     /// Returns the tree that finds names.
     #[inline]
-    fn named(&self) -> Branching<'a> {
+    pub(super) fn named(&self) -> Branching<'a> {
         self.large.map_or(Branching::Leaf(Marked::unmarked(self.leaf)), |large| large.named.read())
     }
 
@@ -352,24 +391,22 @@ impl<'a> View<'a> {
 struct Ascending<'a> {
     /// The rest of the present leaf.
     members: Packing<'a>,
-    tree: Branching<'a>,
+    view: View<'a>,
     rank: usize,
-    end: usize,
-    now_ms: u64,
 }
 
 impl<'a> Ascending<'a> {
     /// Returns the next member, even if it is a field that has expired.
     #[inline(always)]
     fn next_live(&mut self) -> Option<Packed<'a>> {
-        while self.rank < self.end {
+        while self.rank < self.view.live {
             match self.members.next() {
                 Some(member) if member.value.is_some() => {
                     self.rank += 1;
                     return Some(member);
                 }
                 Some(_) => {}
-                None => self.members = leaf_from(self.tree, self.rank, self.end),
+                None => self.members = leaf_from(self.view, self.rank),
             }
         }
         None
@@ -382,16 +419,16 @@ impl<'a> Iterator for Ascending<'a> {
     #[inline(always)]
     fn next(&mut self) -> Option<Pair<'a>> {
         loop {
-            if let Some(pair) = self.next_live()?.shown(self.now_ms) {
+            if let Some(pair) = self.next_live()?.shown(self.view.now_ms) {
                 return Some(pair);
             }
         }
     }
 }
 
-/// Returns the members of a leaf, from the one of this rank among all `live` ones on.
+/// Returns the members of a leaf, from the one of this rank on.
 #[inline(never)]
-fn leaf_from(tree: Branching<'_>, rank: usize, live: usize) -> Packing<'_> {
-    let (page, before) = tree.page_at(rank, live);
+fn leaf_from(view: View<'_>, rank: usize) -> Packing<'_> {
+    let (page, before) = view.page_at(rank);
     page.packed_from(before)
 }

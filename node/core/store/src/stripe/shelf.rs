@@ -90,7 +90,8 @@ impl Shelf {
         large
     }
 
-    pub(super) fn put(&mut self, number: u32, large: Box<Collection>) {
+    pub(super) fn put(&mut self, number: u32, mut large: Box<Collection>) {
+        large.members.drop_copies();
         let bytes = large.members.bytes() + size_of::<Collection>();
         self.bytes += bytes;
         if large.head.is_lacking() {

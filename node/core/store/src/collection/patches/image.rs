@@ -14,11 +14,7 @@ use super::{
     bytes::{APPEND, Change, NARROW, NARROW_BITS_MAX, Target, Turn, extend_to, name_from},
 };
 use crate::{
-    collection::{
-        leaf::Member,
-        order::{Place, Shape},
-        view::View,
-    },
+    collection::{leaf::Member, order::Shape, view::View},
     types::hyperloglog::{self, Sketch},
 };
 
@@ -53,10 +49,7 @@ impl Image {
         let (bytes, mut patches) = (view.value(b"").unwrap_or(empty).to_vec(), Vec::new());
         let (cursor, latest) = (bytes.len(), (Stamp::ZERO, 0));
         let mut image = Self { bytes, cursor, latest, is_narrow: true, is_appended: true, changed: Vec::new() };
-        view.changes(&Place::default(), (Time::ZERO, 0), |members| {
-            patches.extend(members.filter(|member| member.stamp <= stamp && member.value.is_some()));
-            true
-        });
+        view.lend_all(|members| patches.extend(members.filter(|it| it.stamp <= stamp && it.value.is_some())));
         image.apply(view, patches);
         image
     }

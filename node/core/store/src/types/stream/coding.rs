@@ -16,6 +16,7 @@ use crate::number_of;
 const SHORT_MAX: u8 = 0xf7;
 /// Most names and values have fewer bytes.
 const INLINE_BYTES: usize = 96;
+const _: () = assert!(INLINE_BYTES <= SHORT_MAX as usize);
 
 /// A name or a value that is being written. It is built in place, since each move would copy all of it.
 #[derive(Clone, Debug)]
@@ -53,7 +54,14 @@ impl Bytes {
 
     #[inline(always)]
     pub(super) fn counted(&mut self, bytes: &[u8]) -> &mut Self {
-        self.number(bytes.len() as u64).raw(bytes)
+        let end = self.length + 1 + bytes.len();
+        // Whatever fits inline has a length of one byte.
+        let Some([length, room @ ..]) = self.inline.get_mut(self.length..end) else {
+            return self.number(bytes.len() as u64).raw(bytes);
+        };
+        room.copy_from_slice(bytes);
+        (*length, self.length) = (bytes.len() as u8, end);
+        self
     }
 
     #[inline(always)]
@@ -122,6 +130,19 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads a number that has the form in which it would be written.
+    #[inline(always)]
+    pub(super) fn shortest(&mut self) -> Option<u64> {
+        match *self.0.split_off_first()? {
+            short @ ..=SHORT_MAX => Some(short.into()),
+            long => {
+                let (rest, bytes) = (self.0, self.0.split_off(..usize::from(long - SHORT_MAX))?);
+                let number = number_of(rest) >> (u64::BITS - 8 * bytes.len() as u32);
+                (number > SHORT_MAX.into() && bytes[0] != 0).then_some(number)
+            }
+        }
+    }
+
     pub(super) fn optional(&mut self) -> Option<u64> {
         self.number().checked_sub(1)
     }
@@ -131,10 +152,31 @@ impl<'a> Reader<'a> {
         Id { ms: self.number(), sequence: self.number() }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn counted(&mut self) -> &'a [u8] {
+        if let Some((&length @ ..=SHORT_MAX, rest)) = self.0.split_first()
+            && let Some((bytes, rest)) = rest.split_at_checked(length.into())
+        {
+            self.0 = rest;
+            return bytes;
+        }
+        let bytes;
+        (bytes, *self) = self.long_counted();
+        bytes
+    }
+
+    #[inline(never)]
+    fn long_counted(mut self) -> (&'a [u8], Self) {
         let length = self.number();
-        self.take(length)
+        (self.take(length), self)
+    }
+
+    /// As [`counted`](Self::counted), with the bytes of the length.
+    #[inline(always)]
+    pub(super) fn word(&mut self) -> &'a [u8] {
+        let all = self.0;
+        self.counted();
+        &all[..all.len() - self.0.len()]
     }
 
     #[inline]

@@ -20,13 +20,17 @@ mod coding;
 mod group;
 mod id;
 mod position;
+mod table;
 
-use std::{iter, ops::RangeInclusive, time::Duration};
+use std::{ops::RangeInclusive, time::Duration};
 
 use clock::Origin;
 
 use self::coding::{Bytes, Reader};
-pub(crate) use self::group::owner_of;
+pub(crate) use self::{
+    group::owner_of,
+    table::{Table, TableWriter},
+};
 pub use self::{
     group::{Consumer, Group, Pending},
     id::Id,
@@ -54,7 +58,11 @@ pub struct Entry<'a> {
     pub id: Id,
     /// Its writer and the id that this has generated before, if it has become the `TOP` of one.
     previous: Option<(u64, Id)>,
-    fields: &'a [u8],
+    /// Its fields and values, except the shared ones.
+    own: &'a [u8],
+    /// Those of the first entry of its [`Table`], and one bit for each that it shares.
+    first: &'a [u8],
+    shared: u64,
 }
 
 /// What a stream knows beyond the entries that it has.
@@ -97,12 +105,12 @@ impl<'a> Stream<'a> {
 
     /// Returns the entry with this id.
     pub fn entry(self, id: Id) -> Option<Entry<'a>> {
-        self.0.value(&entry_name(id)).map(|value| Entry::read(id, value))
+        self.0.entry(&entry_name(id), id)
     }
 
     /// Returns the entry with this many before it.
     pub fn nth(self, index: usize) -> Option<Entry<'a>> {
-        Entry::of(self.0.at(self.0.rank_of(&[ENTRY]) + index)?)
+        self.0.entries_at(self.0.rank_of(&[ENTRY]) + index).next()
     }
 
     /// Returns the entry with the least id, and the number of entries.
@@ -113,30 +121,33 @@ impl<'a> Stream<'a> {
 
     /// Returns the entry with the greatest id.
     pub fn last(self) -> Option<Entry<'a>> {
-        Entry::of(self.0.last()?)
+        self.0.last_entry()
     }
 
     /// Returns the entries with these ids, in their order.
     pub fn range(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        let entries = self.0.ascending_from(&entry_name(*ids.start())).map_while(Entry::of);
+        let entries = self.0.entries_from(&entry_name(*ids.start()));
         entries.take_while(move |entry| entry.id <= *ids.end())
     }
 
     /// As [`range`](Self::range), the last one first.
     pub fn reversed(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
         let end = ids.end().next().map_or(self.0.len(), |beyond| self.0.rank_of(&entry_name(beyond)));
-        self.0.descending(end).map_while(Entry::of).take_while(move |entry| entry.id >= *ids.start())
+        self.0.entries_below(end).take_while(move |entry| entry.id >= *ids.start())
     }
 
     /// Returns the entries with a greater id.
     pub fn after(self, id: Id) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        self.0.ascending_from(entry_name(id).raw(&[0])).map_while(Entry::of)
+        match id.next() {
+            Some(next) => self.0.entries_from(&entry_name(next)),
+            None => self.0.entries_at(self.0.len()),
+        }
     }
 
     /// Returns what is known beyond the entries.
     pub fn past(self) -> Past {
-        let last = self.0.last().and_then(|(name, _)| name.strip_prefix(&[ENTRY]));
-        let mut past = Past { last: last.map_or(Id::MIN, |id| Reader(id).id()), ..Past::default() };
+        let last = self.0.with_last_name(|name| name.strip_prefix(&[ENTRY]).map(|id| Reader(id).id()));
+        let mut past = Past { last: last.flatten().unwrap_or(Id::MIN), ..Past::default() };
         for (name, value) in self.0.iter().take_while(|(name, _)| name.first() <= Some(&TOP)) {
             let stored = if name == [PAST] { Past::read(value) } else { Past { last: Reader(value).id(), ..past } };
             past = Past { last: past.last.max(stored.last), ..stored };
@@ -173,25 +184,81 @@ impl Past {
 
 impl<'a> Entry<'a> {
     /// Returns the fields and their values, in turn.
+    #[inline]
     pub fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let mut rest = Reader(self.fields);
-        iter::from_fn(move || (!rest.0.is_empty()).then(|| rest.counted()))
+        Words { own: Reader(self.own), first: Reader(self.first), shared: self.shared }
+    }
+
+    /// Returns the number of fields and values.
+    #[inline]
+    pub fn word_count(&self) -> usize {
+        let (mut own, mut count) = (Reader(self.own), self.shared.count_ones() as usize);
+        while !own.0.is_empty() {
+            own.counted();
+            count += 1;
+        }
+        count
     }
 
     /// Returns the size of the fields and their values, in bytes.
-    pub const fn bytes(&self) -> usize {
-        self.fields.len()
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        let (mut first, mut shared, mut bytes) = (Reader(self.first), self.shared, self.own.len());
+        while shared != 0 {
+            bytes += first.word().len() * (shared & 1) as usize;
+            shared >>= 1;
+        }
+        bytes
     }
 
-    fn of((name, value): Pair<'a>) -> Option<Self> {
+    /// Returns whether a name is that of an entry.
+    pub(crate) fn is_name(name: &[u8]) -> bool {
+        name.first() == Some(&ENTRY)
+    }
+
+    #[inline]
+    pub(crate) fn of((name, value): (&[u8], &'a [u8])) -> Option<Self> {
         name.strip_prefix(&[ENTRY]).map(|id| Self::read(Reader(id).id(), value))
     }
 
+    #[inline(always)]
     fn read(id: Id, value: &'a [u8]) -> Self {
         let mut value = Reader(value);
         let previous = value.optional().map(|age| Id { ms: id.ms.saturating_sub(age), sequence: value.number() });
         let previous = previous.map(|previous| (value.number(), previous));
-        Self { id, previous, fields: value.0 }
+        Self { id, previous, own: value.0, first: &[], shared: 0 }
+    }
+}
+
+/// The rest of the fields and values of an entry.
+struct Words<'a> {
+    own: Reader<'a>,
+    first: Reader<'a>,
+    shared: u64,
+}
+
+impl<'a> Iterator for Words<'a> {
+    type Item = &'a [u8];
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        if self.shared != 0 {
+            let (word, is_shared) = (self.first.counted(), self.shared & 1 == 1);
+            self.shared >>= 1;
+            if is_shared {
+                return Some(word);
+            }
+        }
+        if self.own.0.is_empty() { None } else { Some(self.own.counted()) }
+    }
+}
+
+#[cfg(test)]
+impl<'a> Entry<'a> {
+    /// Returns all that readers can learn.
+    #[allow(clippy::type_complexity, reason = "it is only compared")]
+    pub(crate) fn parts(&self) -> (Id, Option<(u64, Id)>, Vec<&'a [u8]>, [usize; 2]) {
+        (self.id, self.previous, self.words().collect(), [self.word_count(), self.bytes()])
     }
 }
 

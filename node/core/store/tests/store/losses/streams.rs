@@ -6,7 +6,7 @@ use node_store::{
     limits::{KEPT_CHANGE_BYTES_MAX, LAG_STEPS_MAX},
 };
 
-use super::{Link, evict, node, run, settle};
+use super::{Link, evict, node, run, send_all, settle};
 use crate::support::{at_ms, nodes::replica_among, options, origin, region};
 
 /// Returns the jobs that a consumer gets.
@@ -178,4 +178,45 @@ fn entries_of_one_millisecond_all_stay_although_their_stream_is_evicted_in_betwe
         }
         assert!(take(&us, 11) == jobs, "with room: {has_room}");
     }
+}
+
+#[test]
+fn long_stream_of_two_regions_is_the_same_everywhere_and_small() {
+    const ROUNDS: u64 = 40;
+    let (us, eu) = (node(1, 2, 10_000), node(2, 2, 10_000));
+    let (copy, empty) = (replica_among(&us, 2), us.settings().used_bytes());
+    run(&us, "XGROUP CREATE jobs all $ MKSTREAM", 1);
+    settle(&[&us, &eu], 2);
+    let mut links = [Link::new(&us, &eu, 4), Link::new(&eu, &us, 4), Link::new(&us, &copy, 4)];
+    let (mut added, name) = (Vec::new(), "a-field-with-a-long-name".repeat(4));
+    for round in 1..=ROUNDS {
+        for ms in 100 * round..100 * round + 99 {
+            for (store, job) in [(&us, format!("us{ms}")), (&eu, format!("eu{ms}"))] {
+                added.push((run(store, &format!("XADD jobs * job {job} {name} 1"), ms).remove(0), job));
+            }
+        }
+        let ms = 100 * round + 99;
+        if round % 10 == 0 {
+            // Each region removes an entry of the other, long after it has arrived.
+            for (store, index) in [(&us, 301), (&eu, 300)] {
+                assert_eq!(run(store, &format!("XDEL jobs {}", added.remove(index).0), ms), [":1"]);
+            }
+        }
+        // Most entries arrive late.
+        links.iter_mut().filter(|_| round % 4 == 0).for_each(|link| link.flow(ms));
+    }
+    let ms = 100 * (ROUNDS + 1);
+    assert_eq!(run(&us, &format!("XTRIM jobs MAXLEN {}", added.len() - 150), ms), [":150"]);
+    added.drain(..150);
+    links.iter_mut().for_each(|link| link.flow(ms + 1));
+    // A whole copy finds most members where they are.
+    send_all(&us, &eu, ms + 2);
+    let expected: Vec<_> = added.iter().flat_map(|(id, job)| [id, "job", job, &name, "1"]).collect();
+    for store in [&us, &eu, &copy] {
+        let used = store.settings().used_bytes();
+        assert!(run(store, "XRANGE jobs - +", ms + 3) == expected);
+        assert_eq!(store.settings().used_bytes(), used);
+        assert!(used - empty < added.len() * name.len() / 2, "{} bytes", used - empty);
+    }
+    assert!(take(&eu, ms + 4).iter().eq(added.iter().map(|(_, job)| job)));
 }
