@@ -44,7 +44,7 @@ pub(crate) fn xadd(call: &mut Call<'_, '_, '_>) -> Done {
     if wanted == NewId::Given(Id::MIN) {
         return Err(CommandError::Other("The ID specified in XADD must be greater than 0-0"));
     }
-    if words.iter().map(<[u8]>::len).sum::<usize>() > VALUE_BYTES_MAX {
+    if words.extent() > VALUE_BYTES_MAX && words.iter().map(<[u8]>::len).sum::<usize>() > VALUE_BYTES_MAX {
         return Err(CommandError::Other("Elements are too large to be stored"));
     }
     let block = block_entries(call);
