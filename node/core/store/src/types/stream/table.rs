@@ -198,8 +198,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Builds a table of at most 64 members, in the order of their names. Each comes with the bytes from its value on, which
-/// are read in chunks.
+/// Builds a table of at most 64 members, in the order of their names. Each comes with the bytes from its value on,
+/// which are read in chunks.
 pub(crate) struct TableWriter<'a> {
     first_ms: u64,
     first_time: Time,
