@@ -187,7 +187,14 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(super) fn stamp(&mut self, base: Stamp) -> Option<Stamp> {
-        match (self.byte()?, self.0.first_chunk()) {
+        let class = self.byte()?;
+        self.stamp_of(class, base)
+    }
+
+    /// Reads a stamp whose class is known.
+    #[inline(always)]
+    pub(super) fn stamp_of(&mut self, class: u8, base: Stamp) -> Option<Stamp> {
+        match (class, self.0.first_chunk()) {
             (0, _) => Some(base),
             (class @ ..FULL, Some(word)) => {
                 let length = usize::from(class) + 2;

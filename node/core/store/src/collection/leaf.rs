@@ -187,14 +187,24 @@ impl<'a> Leaf<'a> {
         if order != Order::Hashed {
             return self.seek_in_order(order, name, number);
         }
-        let mut count = 0;
-        for packed in self.packed() {
-            if packed.name.last() == name.last() && (name.is_empty() || same_key(packed.name, name)) {
-                return (count, Ok(packed));
+        let (mut rest, mut count) = (self.packed(), 0);
+        loop {
+            while let Some((own, class, mut after)) = rest.peek_usual()
+                && own.last() != name.last()
+                && after.bytes(stamp_bytes(class)).is_some()
+            {
+                (rest.rest, count) = (after, count + 1);
             }
-            count += 1;
+            match rest.next() {
+                Some(packed)
+                    if packed.name.last() == name.last() && (name.is_empty() || same_key(packed.name, name)) =>
+                {
+                    return (count, Ok(packed));
+                }
+                Some(_) => count += 1,
+                None => return (count, Err(self.0.len())),
+            }
         }
-        (count, Err(self.0.len()))
     }
 
     fn seek_in_order(self, order: Order, name: &[u8], number: u64) -> Sought<'a> {
@@ -246,6 +256,22 @@ impl<'a> Packed<'a> {
 }
 
 impl<'a> Packing<'a> {
+    /// Returns the name of the next member, the class of its stamp, and the bytes from that stamp on. It does so only
+    /// for a short, live member without a tally. Passing over one then takes half as long.
+    #[inline(always)]
+    fn peek_usual(&self) -> Option<(&'a [u8], u8, Reader<'a>)> {
+        let (&tag, rest) = self.rest.0.split_first()?;
+        let (name, value, body) = match (tag & (REMOVED | EXTENDED), rest) {
+            (name @ ..PUSHED, &[value @ ..0x80, ref body @ ..]) => (name, value, body),
+            (EXTENDED, &[number @ ..0x80, value @ ..0x80, ref body @ ..]) if number & 1 == 0 => {
+                (number >> 1, value, body)
+            }
+            _ => return None,
+        };
+        let (both, after) = body.split_at_checked(usize::from(name) + usize::from(value))?;
+        Some((&both[..name.into()], tag >> CLASS_SHIFT, Reader(after)))
+    }
+
     /// Passes over this many live members, and the removed ones before the next.
     #[inline]
     pub(super) fn after_live(mut self, mut count: usize) -> Self {
@@ -297,8 +323,17 @@ impl Unpacking<'_> {
     #[inline]
     pub(super) fn skip_before(&mut self, time: Time) -> usize {
         let (mut ahead, mut count) = (self.packing.clone(), 0);
-        let is_older = |packed: Packed<'_>| decode_stamp(packed.stamp, self.base).is_some_and(|it| it.time < time);
-        while self.lifted.is_none_or(|lifted| lifted.time < time) && ahead.next().is_some_and(is_older) {
+        while self.lifted.is_none_or(|lifted| lifted.time < time) {
+            let stamp = match ahead.peek_usual() {
+                Some((_, class, after)) => {
+                    ahead.rest = after;
+                    ahead.rest.stamp_of(class, self.base)
+                }
+                None => ahead.next().and_then(|packed| decode_stamp(packed.stamp, self.base)),
+            };
+            if stamp.is_none_or(|stamp| stamp.time >= time) {
+                break;
+            }
             (self.packing.rest, count) = (ahead.rest, count + 1);
         }
         count

@@ -365,6 +365,16 @@ impl<'a> Stored<'a> {
         }
     }
 
+    /// See [`View::string`]. A counter needs no search.
+    #[inline(always)]
+    pub(crate) fn string(&self) -> &'a [u8] {
+        let is_counter = self.value[0] == Shape::Counter as u8;
+        match is_counter.then(|| self.leaf().packed().next()).flatten().filter(|first| first.name.is_empty()) {
+            Some(member) => member.value.unwrap_or_default(),
+            None => self.view().string(),
+        }
+    }
+
     /// Returns the members that readers see at a time.
     #[inline(always)]
     pub(crate) fn view_at(&self, now: Time) -> View<'a> {

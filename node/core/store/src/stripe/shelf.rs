@@ -61,7 +61,7 @@ impl Shelf {
     /// Returns the value of an entry, if it has a counter or a patched string. It is empty unless readers see one.
     #[inline(never)]
     pub(super) fn string_in<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
-        self.stored(entry).filter(|stored| stored.shape().is_string()).map(|stored| stored.view().string())
+        self.stored(entry).filter(|stored| stored.shape().is_string()).map(|stored| stored.string())
     }
 
     /// Frees what an entry has accounted for, now that it is gone.
