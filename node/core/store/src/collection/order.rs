@@ -65,7 +65,7 @@ pub(super) enum Order {
 }
 
 impl Order {
-    #[inline]
+    #[inline(always)]
     pub(super) fn spot<'a>(self, name: &'a [u8], value: &[u8]) -> Spot<'a> {
         match self {
             Self::Hashed => Spot { number: hash_of(name), name: &[] },

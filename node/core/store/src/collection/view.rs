@@ -262,6 +262,11 @@ impl<'a> View<'a> {
         is_found
     }
 
+    /// Visits the names and values of a stream. Unlike [`iter`](Self::iter), it leaves no copies of sealed pages.
+    pub(crate) fn visit_live(&self, mut visit: impl FnMut(&[u8], &[u8])) {
+        self.visit_range(&Place::default(), None, |it| it.value.into_iter().for_each(|value| visit(&it.name, value)));
+    }
+
     /// Visits the members from one place to another, or to the end, with the removed ones.
     pub(super) fn visit_range(&self, from: &Place, to: Option<&Place>, mut visit: impl FnMut(Member<'_>)) {
         self.changes(from, (Time::ZERO, 0), |members| {

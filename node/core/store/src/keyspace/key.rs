@@ -162,6 +162,14 @@ impl<'k> Key<'k> {
         let present = self.probe()?;
         let bytes = match self.peek()? {
             Value::String(found) => [found.value].into_iter().collect(),
+            Value::Collection(Shape::Stream) => {
+                let mut bytes = ArgsBuf::new();
+                self.peek_collection(Shape::Stream).ok()?.visit_live(|name, value| {
+                    bytes.push(name);
+                    bytes.push(value);
+                });
+                bytes
+            }
             Value::Collection(shape) => self.peek_collection(shape).ok()?.iter().flat_map(<[_; 2]>::from).collect(),
         };
         let field_expiries = self.peek_collection(Shape::Hash).iter().flat_map(View::fields).map(|it| it.1).collect();

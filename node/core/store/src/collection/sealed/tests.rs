@@ -82,6 +82,9 @@ proptest! {
                 model.retain(|id, _| *id > last);
             }
             members.drop_copies();
+            let mut all = Vec::new();
+            members.view().visit_live(|name, value| all.push((name.to_vec(), value.to_vec())));
+            prop_assert!(all.into_iter().eq(model.iter().map(|(id, (value, _))| (name_of(*id).to_vec(), value.clone()))));
             check(&members, &model);
             prop_assert!(turn > 0 || members.view().sealed_pages() >= 14);
         }
