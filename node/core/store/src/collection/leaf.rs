@@ -262,7 +262,7 @@ impl<'a> Packing<'a> {
     fn peek_usual(&self) -> Option<(&'a [u8], u8, Reader<'a>)> {
         let (&tag, rest) = self.rest.0.split_first()?;
         let (name, value, body) = match (tag & (REMOVED | EXTENDED), rest) {
-            (name @ ..PUSHED, &[value @ ..0x80, ref body @ ..]) => (name, value, body),
+            (name, &[value @ ..0x80, ref body @ ..]) if name < PUSHED => (name, value, body),
             (EXTENDED, &[number @ ..0x80, value @ ..0x80, ref body @ ..]) if number & 1 == 0 => {
                 (number >> 1, value, body)
             }
