@@ -82,6 +82,7 @@ impl World {
             max_drift: DRIFT_MAX,
             timeout: TIMEOUT,
             answer_delay: geo_link_core::limits::ANSWER_DELAY,
+            idle_answer_delay: geo_link_core::limits::IDLE_ANSWER_DELAY,
             ..ReceiverOptions::new(incarnation.origin, incarnation.birth)
         };
         let incoming = IncomingEnd {
