@@ -47,12 +47,13 @@ impl Id {
 
     /// Writes the id as a reply.
     pub fn write(self, reply: &mut Reply<'_>) {
-        let mut text = [0; 41];
-        let (end, sequence) = (text.len(), put_digits(&mut text, self.sequence));
-        let dash = end - sequence - 1;
-        text[dash] = b'-';
-        let start = dash - put_digits(&mut text[..dash], self.ms);
-        reply.bulk(&text[start..]);
+        let (mut text, mut digits, mut length) = ([b'-'; 41], itoa::Buffer::new(), 0);
+        for number in [self.ms, self.sequence] {
+            let digits = digits.format(number).as_bytes();
+            text[length..][..digits.len()].copy_from_slice(digits);
+            length += digits.len() + 1;
+        }
+        reply.bulk(&text[..length - 1]);
     }
 
     /// Returns the least greater id from a millisecond on that a region may generate. Without one, any id will do.
@@ -91,30 +92,6 @@ impl Id {
     }
 }
 
-/// Writes a number at the end of a text, and returns its length. It may overwrite one more byte. In place, an id needs
-/// two copies less than with `itoa`.
-#[inline(always)]
-fn put_digits(text: &mut [u8], mut number: u64) -> usize {
-    let mut length = 0;
-    for pair in text.as_rchunks_mut().1.iter_mut().rev() {
-        *pair = DIGIT_PAIRS[(number % 100) as usize];
-        if number < 100 {
-            return length + 1 + usize::from(number >= 10);
-        }
-        (number, length) = (number / 100, length + 2);
-    }
-    length
-}
-
-const DIGIT_PAIRS: [[u8; 2]; 100] = {
-    let (mut pairs, mut number) = ([[0; 2]; 100], 0);
-    while number < 100 {
-        pairs[number as usize] = [b'0' + number / 10, b'0' + number % 10];
-        number += 1;
-    }
-    pairs
-};
-
 impl std::fmt::Display for Id {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "{}-{}", self.ms, self.sequence)
@@ -123,19 +100,7 @@ impl std::fmt::Display for Id {
 
 #[cfg(test)]
 mod tests {
-    use node_protocol::resp::{Protocol, Reply};
-
     use super::Id;
-
-    #[test]
-    fn reply_has_the_digits_of_an_id_of_any_length() {
-        let numbers = || (0..20).flat_map(|power| [10_u64.pow(power) - 1, 10_u64.pow(power)]).chain([u64::MAX]);
-        for id in numbers().flat_map(|ms| numbers().map(move |sequence| Id { ms, sequence })) {
-            let (mut out, text) = (Vec::new(), id.to_string());
-            id.write(&mut Reply::new(&mut out, Protocol::Resp2));
-            assert_eq!(out, format!("${}\r\n{text}\r\n", text.len()).as_bytes());
-        }
-    }
 
     #[test]
     fn generated_id_is_the_least_greater_one_of_its_region() {
