@@ -4,6 +4,7 @@ A line has the name of the feature and its error, which is null if the feature w
 run; without any, all run. WAY says how to connect: `node`, `proxy` or `cluster`.
 """
 
+import ast
 import asyncio
 import json
 import logging
@@ -12,6 +13,7 @@ import queue
 import sys
 import threading
 import traceback
+from typing import Any
 
 import caches  # noqa: F401
 import limiters  # noqa: F401
@@ -53,9 +55,24 @@ def whereabouts(thread: threading.Thread) -> str:
     return ' < '.join(call.name for call in reversed(traceback.extract_stack(frame))) if frame else 'no function'
 
 
+def parse_in_turns() -> None:
+    """Lets one thread at a time parse Python code, as Flask does for its routes.
+
+    In Python 3.11, all threads share the depth counter of the syntax tree, and a collision raises a `SystemError`.
+    """
+    parse, lock = ast.parse, threading.RLock()
+
+    def parse_alone(*args: Any, **options: Any) -> ast.AST:
+        with lock:
+            return parse(*args, **options)
+
+    ast.parse = parse_alone
+
+
 def main():
     """Runs the features side by side: most of the time they wait for a value to expire."""
     logging.disable()
+    parse_in_turns()
     results = queue.Queue()
     waiting = set(sys.argv[1:] or FEATURES)
     threads = {name: threading.Thread(target=run, args=(name, FEATURES[name], results), daemon=True) for name in waiting}
