@@ -6,7 +6,7 @@ use super::{Facts, Merged};
 use crate::{
     collection::{
         Collection,
-        head::{Head, Stamps},
+        head::{Head, Stamps, just_before},
         leaf::Member,
         order::Place,
         piece::{Content, Extent},
@@ -143,10 +143,12 @@ impl Collection {
             // What a remainder leaves out stays missing.
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
+            // Agreement: no watermark covers the last writes of a dead region. Those that have ended are not waited for.
+            let after = dropped.max(just_before(head.cleared.time));
             // The source's `latest` proves nothing: a full node notes writes there that it has passed over.
             lacks
                 .all(|lacked| facts.source_has_seen(lacked) || piece.shape.is_patched() && piece.base() == Some(lacked))
-                && facts.source_is_as_current(dropped, until)
+                && facts.source_is_as_current(after, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.

@@ -333,3 +333,22 @@ fn queue_that_is_a_remainder_does_not_send_all_its_removals_with_each_job() {
     }
     assert!(largest < 1_000, "{largest} bytes for one job");
 }
+
+#[test]
+fn remainder_gets_the_rest_although_a_dead_region_has_written_before_the_last_delete() {
+    let [us, eu, dead] = regions(&["SADD {t}k old"]);
+    run(&dead, "SADD {t}k last", 4);
+    for store in [&us, &eu] {
+        let mut link = Link::new(&dead, store, 4);
+        let (mut batch, _) = link.send(at_ms(4), usize::MAX);
+        batch.retain(|parcel| parcel.item().key().is_some());
+        link.deliver(&batch, at_ms(4), || {});
+    }
+    ["DEL {t}k", "SADD {t}k a"].iter().for_each(|line| _ = run(&us, line, 6));
+    settle(&[&us, &eu], 7);
+    evict(&eu, "{t}k", 10);
+    forget_early(&eu, 11);
+    run(&eu, "SADD {t}k b", 12);
+    let ms = settle_and_ask(&[&us, &eu], 13);
+    assert_eq!([&us, &eu].map(|store| members(store, ms)), [["a", "b"]; 2]);
+}
