@@ -427,35 +427,17 @@ fn child_at(children: &[Node], is_before: impl Fn(Spot<'_>) -> bool) -> usize {
 #[inline(always)]
 fn child_of(children: &[Node], spot: Spot<'_>) -> usize {
     let later = &children[1..];
-    // Lists mostly change at their ends.
+    // Numbers alone are compared without branches. Lists mostly change at their ends.
     let index = match later {
         [first, ..] if spot.number < first.first.number => return 0,
         [.., last] if spot.number > last.first.number => return later.len(),
         [.., last] if spot.number == last.first.number && *spot.name >= *last.first.name => return later.len(),
-        [] => return 0,
-        _ => count_below(later, spot.number),
+        _ => later.partition_point(|child| child.first.number < spot.number),
     };
     match later.get(index) {
         Some(next) if next.first.number == spot.number => index + child_at(&children[index..], |first| first <= spot),
         _ => index,
     }
-}
-
-/// Returns how many nodes begin with a lower number. It lies between those of the first and the last one.
-///
-/// Each node that a search looks at is a cache miss. Hashes and times are spread evenly, so a guess is seldom far off.
-#[inline(always)]
-fn count_below(nodes: &[Node], number: u64) -> usize {
-    let (number_at, last) = (|index: usize| nodes[index].first.number, nodes.len() - 1);
-    let distance = |to: u64| ((to - number_at(0)) >> 1).cast_signed() as f32;
-    let mut index = last.min((distance(number) / distance(number_at(last)) * last as f32) as usize);
-    while number_at(index) < number {
-        index += 1;
-    }
-    while index > 0 && number_at(index - 1) >= number {
-        index -= 1;
-    }
-    index
 }
 
 /// A tree for reading. That of a small collection is a leaf in its entry.
