@@ -42,32 +42,44 @@ mod kernel {
     use rustix::time::{
         Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
     };
-    use tokio::io::{Interest, unix::AsyncFd};
+    use tokio::{
+        io::{Interest, unix::AsyncFd},
+        sync::{Semaphore, SemaphorePermit},
+    };
+
+    use crate::limits::ALARM_FILES_MAX;
+
+    static FILES: Semaphore = Semaphore::const_new(ALARM_FILES_MAX);
 
     /// Its methods return whether they have succeeded.
     #[derive(Debug)]
-    pub(super) struct Timer(AsyncFd<OwnedFd>);
+    pub(super) struct Timer {
+        file: AsyncFd<OwnedFd>,
+        _permit: SemaphorePermit<'static>,
+    }
 
     impl Timer {
         pub(super) fn new() -> Option<Self> {
+            let permit = FILES.try_acquire().ok()?;
             let file = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK);
             let file = file.ok()?;
             // SAFETY: the registration owns the file, which nothing replaces or closes.
-            unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }.ok().map(Self)
+            let file = unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }.ok()?;
+            Some(Self { file, _permit: permit })
         }
 
         /// Replaces the deadline. The kernel then forgets that the timer has rung, so it is never read.
         pub(super) fn set(&self, left: Duration) -> bool {
             // tokio has to forget it, too.
-            _ = self.0.try_io(Interest::READABLE, |_| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            _ = self.file.try_io(Interest::READABLE, |_| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
             Timespec::try_from(left).is_ok_and(|it_value| {
                 let once = Itimerspec { it_interval: Timespec::default(), it_value };
-                timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &once).is_ok()
+                timerfd_settime(&self.file, TimerfdTimerFlags::empty(), &once).is_ok()
             })
         }
 
         pub(super) async fn rings(&self) -> bool {
-            self.0.readable().await.is_ok()
+            self.file.readable().await.is_ok()
         }
     }
 }

@@ -22,6 +22,11 @@ pub const OUTBOX_BYTES_KEPT: usize = 4 * 1024 * 1024;
 /// How long a connection may take to deliver its last message.
 pub const FAREWELL: Duration = Duration::from_secs(1);
 
+/// The timers of the kernel that a process holds, each with a file. Policy: a further [`Alarm`](crate::alarm::Alarm) is
+/// a timer of tokio.
+#[cfg(target_os = "linux")]
+pub(crate) const ALARM_FILES_MAX: usize = 24;
+
 /// The shortest wait for which an [`Alarm`](crate::alarm::Alarm) uses the kernel's timer. A shorter one belongs to a busy
 /// stream, which should make no further system call for each batch.
 pub const ALARM_WAIT_MIN: Duration = Duration::from_millis(10);
