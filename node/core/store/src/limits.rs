@@ -357,6 +357,10 @@ pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;
 /// Policy: beyond that the region counts as away, and writes leave confirmed traces without waiting for it.
 pub(crate) const CONFIRMING_LAG_MAX: Duration = Duration::from_secs(1);
 
+/// The first bytes of an emptied collection count against the share of spared entries, even if they are removed members.
+/// Further removed members count only against their own share, so a long queue is spared like a short one.
+pub(crate) const SPARED_COUNTED_BYTES: usize = 128;
+
 /// For each entry that is spared, so many others are checked for a later write.
 pub(crate) const SPARED_SIFTED_AT_ONCE: usize = 3;
 

@@ -81,7 +81,12 @@ impl Settings {
     pub(crate) fn has_too_many_graves(&self) -> bool {
         let (all, most) = (self.tombstone_bytes(), self.tombstone_bytes_max());
         let others = || self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
-        all > most && all.saturating_sub(others()) > most / BUDGET_SHARES
+        all > most && all.saturating_sub(others()) > self.grave_bytes_min()
+    }
+
+    /// Returns how many bytes tombstones and markers may use in any case.
+    pub(crate) fn grave_bytes_min(&self) -> usize {
+        self.tombstone_bytes_max() / BUDGET_SHARES
     }
 
     /// Returns whether the oldest removed members have to be forgotten early, and whether even recent ones have to.

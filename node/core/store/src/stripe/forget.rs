@@ -8,8 +8,8 @@ use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
     limits::{
-        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, SPARED_FORGOTTEN_AT_ONCE,
-        SPARED_SIFTED_AT_ONCE,
+        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, SPARED_COUNTED_BYTES,
+        SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE,
     },
     memory::{Entry, Handle},
     progress::Trace,
@@ -37,7 +37,7 @@ impl Stripe {
             let buried = self.buried(grave);
             let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
             let waits = time.is_some_and(|time| !self.is_forgettable(grave.slot, time));
-            if waits && !self.settings.has_too_many_graves() {
+            if waits && !self.has_too_many_graves() {
                 self.graveyard.shrink();
                 return false;
             }
@@ -56,6 +56,15 @@ impl Stripe {
         self.graveyard.oldest().is_some()
     }
 
+    /// Returns whether the oldest entries of this stripe have to be forgotten early.
+    ///
+    /// A write stays: the stripe that is tended first would otherwise make room for all. It would forget even its newest
+    /// entries, which no other region has got yet.
+    fn has_too_many_graves(&self) -> bool {
+        let queued = || self.graveyard.bytes().saturating_sub(self.graveyard.spared_bytes());
+        self.settings.has_too_many_graves() && queued() >= self.knowledge.share_of(self.settings.grave_bytes_min())
+    }
+
     /// Adds the entry at `handle`, a tombstone or marker that was just installed.
     pub(super) fn bury(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).newest();
@@ -71,8 +80,7 @@ impl Stripe {
         let is_older = |stripe: &Self, grave| {
             stripe.buried(grave).is_none_or(|it| Some(Entry::at(&stripe.heap, it).newest()) != spared)
         };
-        while self.settings.has_too_many_graves() && self.graveyard.oldest().is_some_and(|grave| is_older(self, grave))
-        {
+        while self.has_too_many_graves() && self.graveyard.oldest().is_some_and(|grave| is_older(self, grave)) {
             self.forget_oldest();
             self.publish();
         }
@@ -235,9 +243,13 @@ impl Stripe {
                 || self.graveyard.spared_bytes() < self.knowledge.share_of(self.settings.spared_bytes_min());
             stored.view().len() + stored.removed() > 0 && head.has_older_part(unsent.after) && has_room
         };
-        let has_own_share = entry.kind() == Kind::Evicted && self.settings.hidden_room().is_some();
-        let size = |it: Stored<'_>| entry.key().len() + entry.length() + if has_own_share { 0 } else { it.bytes() };
-        let bytes = self.stored(entry).filter(is_needed).map(size);
+        // Hidden collections and removed members have their own shares of the budget.
+        let size = |stored: Stored<'_>| match entry.kind() {
+            Kind::Evicted if self.settings.hidden_room().is_none() => entry.length() + stored.bytes(),
+            Kind::Evicted => entry.length(),
+            _ => entry.length().saturating_sub(stored.removed_bytes()).max(entry.length().min(SPARED_COUNTED_BYTES)),
+        };
+        let bytes = self.stored(entry).filter(is_needed).map(|stored| entry.key().len() + size(stored));
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
                 let yields = entry.kind() == Kind::Evicted;

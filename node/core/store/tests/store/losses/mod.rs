@@ -11,6 +11,7 @@ mod flushes;
 mod full;
 mod incarnations;
 mod lifetimes;
+mod outages;
 mod owners;
 mod recreations;
 mod relays;

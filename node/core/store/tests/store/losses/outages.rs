@@ -1,0 +1,88 @@
+//! A region that is away costs the regions that hear each other nothing, although their budgets are full.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use node_store::{Asker, Seen, Store, StoreOptions};
+
+use super::{Link, run, settle, tend};
+use crate::support::{at_ms, options, origin, parcel::Parcel, region};
+
+const BUDGET: usize = 512 * 1024;
+const STEP_MS: u64 = 20;
+const DELAY_MS: u64 = 60;
+const LOAD_MS: u64 = 6_000;
+
+/// What travels to the other region in one step.
+struct Transit {
+    arrives_ms: u64,
+    batch: Vec<Parcel>,
+    report: Seen,
+    lacking: Vec<Box<[u8]>>,
+}
+
+/// Two regions whose links stay up, and have a delay. A third region is not heard any more.
+struct Pair<'s> {
+    links: [Link<'s>; 2],
+    wires: [VecDeque<Transit>; 2],
+    askers: [Asker; 2],
+}
+
+impl<'s> Pair<'s> {
+    fn new([us, eu, away]: &'s [Store; 3]) -> Self {
+        settle(&[us, eu, away], 2);
+        [us, eu].iter().for_each(|store| store.settings().set_tombstone_budget(BUDGET));
+        let (links, askers) = ([Link::new(us, eu, 5), Link::new(eu, us, 5)], [0; 2].map(|_| Asker::new(at_ms(0).wall)));
+        Self { links, wires: Default::default(), askers }
+    }
+
+    fn step(&mut self, ms: u64) {
+        let now = at_ms(ms);
+        for way in 0..2 {
+            let (from, to) = (self.links[way].from, self.links[way].to);
+            tend(from, ms);
+            let (batch, report) = (self.links[way].send(now, usize::MAX).0, from.seen_minima(now));
+            let lacking = self.askers[way].poll(from, to.origin().region(), |_| true, now.wall);
+            self.wires[way].push_back(Transit { arrives_ms: ms + DELAY_MS, batch, report, lacking });
+            if let Some(transit) = self.wires[way].pop_front_if(|transit| transit.arrives_ms <= ms) {
+                self.links[way].deliver(&transit.batch, now, || {});
+                to.update_matrix(|matrix| matrix.report(from.origin(), &transit.report));
+                self.links[1 - way].feed.send_again(transit.lacking);
+            }
+        }
+    }
+}
+
+/// Returns the jobs that were never taken. The first region adds `jobs` to each of some queues again and again, and
+/// deletes other keys. The `consumer` empties the queues each time.
+fn lost_jobs(queues: usize, jobs: usize, [add, take]: [&str; 2], consumer: usize) -> BTreeSet<String> {
+    let regions = [1, 2, 3].map(|id| {
+        let peers = (1..=3).filter(|peer| *peer != id).map(region).collect();
+        Store::new(&StoreOptions { origin: origin(id, 0), peers, ..options(16, 100_000) })
+    });
+    let (mut pair, mut waiting) = (Pair::new(&regions), BTreeSet::new());
+    for ms in (1..LOAD_MS / STEP_MS + 20).map(|step| step * STEP_MS) {
+        for queue in (0..queues).filter(|_| ms % 100 == 0) {
+            if ms < LOAD_MS {
+                let names: Vec<_> = (0..jobs).map(|job| format!("job:{queue}:{ms}:{job}")).collect();
+                run(&regions[0], &format!("{add} queue:{queue} {}", names.join(" ")), ms);
+                waiting.extend(names);
+            }
+            for job in run(&regions[consumer], &format!("{take} queue:{queue} 1000"), ms) {
+                assert!(waiting.remove(&job), "{job} is taken twice");
+            }
+        }
+        (0..60).for_each(|key| _ = run(&regions[0], &format!("DEL other:{ms}:{key}"), ms));
+        pair.step(ms + 1);
+    }
+    assert!(regions[..2].iter().all(|store| store.counters().forgotten_early > 5_000));
+    waiting
+}
+
+#[test]
+fn queues_that_keep_running_empty_lose_no_job() {
+    for (queues, jobs, commands, consumer) in
+        [(20, 1, ["RPUSH", "LPOP"], 1), (4, 20, ["SADD", "SPOP"], 1), (4, 20, ["RPUSH", "LPOP"], 0)]
+    {
+        assert_eq!(lost_jobs(queues, jobs, commands, consumer), BTreeSet::new(), "{commands:?} in region {consumer}");
+    }
+}
