@@ -299,7 +299,7 @@ pub const BUDGET_SHARES: usize = 8;
 /// enough for a few in each slot.
 pub const TRACE_BYTES_MIN: usize = 1024 * 1024;
 
-/// Removals of this age or less may still be on their way. They are forgotten early only if they fill the whole budget.
+/// Removals of this age or less may still be on their way, and so may unconfirmed tombstones. They are forgotten early only if they fill the whole budget.
 pub const REMOVAL_SPARED: Duration = Duration::from_secs(5);
 
 /// Traces of up to this many bytes are sent again with each step of a scan in which they have changed. Policy: larger

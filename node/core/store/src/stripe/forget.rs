@@ -8,7 +8,7 @@ use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
     limits::{
-        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, SPARED_COUNTED_BYTES,
+        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, REMOVAL_SPARED, SPARED_COUNTED_BYTES,
         SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE,
     },
     memory::{Entry, Handle},
@@ -37,7 +37,7 @@ impl Stripe {
             let buried = self.buried(grave);
             let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
             let waits = time.is_some_and(|time| !self.is_forgettable(grave.slot, time));
-            if waits && !self.has_too_many_graves() {
+            if time.is_some_and(|time| waits && !self.must_forget(time)) {
                 self.graveyard.shrink();
                 return false;
             }
@@ -56,13 +56,17 @@ impl Stripe {
         self.graveyard.oldest().is_some()
     }
 
-    /// Returns whether the oldest entries of this stripe have to be forgotten early.
+    /// Returns whether the oldest entry of this stripe has to be forgotten early. Its latest write has this time.
     ///
-    /// A write stays: the stripe that is tended first would otherwise make room for all. It would forget even its newest
-    /// entries, which no other region has got yet.
-    fn has_too_many_graves(&self) -> bool {
-        let queued = || self.graveyard.bytes().saturating_sub(self.graveyard.spared_bytes());
-        self.settings.has_too_many_graves() && queued() >= self.knowledge.share_of(self.settings.grave_bytes_min())
+    /// A write stays: the trace of a write that is still on its way would end the concurrent ones of other regions. So no
+    /// stripe makes room for all, and such an entry goes only if its stripe fills its part of the whole budget.
+    fn must_forget(&self, time: Time) -> bool {
+        let (settings, confirmed) = (&self.settings, self.settings.confirmed());
+        let is_on_its_way =
+            Time::ZERO < confirmed && confirmed < time && self.knowledge.hlc.last() <= time.after(REMOVAL_SPARED);
+        let room = || if is_on_its_way { settings.tombstone_bytes_max() } else { settings.grave_bytes_min() };
+        let queued = self.graveyard.bytes().saturating_sub(self.graveyard.spared_bytes());
+        settings.has_too_many_graves() && queued >= self.knowledge.share_of(room())
     }
 
     /// Adds the entry at `handle`, a tombstone or marker that was just installed.
@@ -77,10 +81,11 @@ impl Stripe {
         self.publish();
         // The same change may go on with a key that it has deleted.
         let spared = Some(stamp).filter(|_| self.settings.tombstone_bytes_max() > 0);
-        let is_older = |stripe: &Self, grave| {
-            stripe.buried(grave).is_none_or(|it| Some(Entry::at(&stripe.heap, it).newest()) != spared)
+        let is_due = |stripe: &Self, grave| {
+            let newest = stripe.buried(grave).map(|it| Entry::at(&stripe.heap, it).newest());
+            newest.is_none_or(|newest| Some(newest) != spared && stripe.must_forget(newest.time))
         };
-        while self.has_too_many_graves() && self.graveyard.oldest().is_some_and(|grave| is_older(self, grave)) {
+        while self.settings.has_too_many_graves() && self.graveyard.oldest().is_some_and(|grave| is_due(self, grave)) {
             self.forget_oldest();
             self.publish();
         }

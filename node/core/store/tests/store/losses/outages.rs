@@ -3,11 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use node_store::{Asker, Seen, Store, StoreOptions};
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
 
 use super::{Link, run, settle, tend};
 use crate::support::{at_ms, options, origin, parcel::Parcel, region};
 
-const BUDGET: usize = 512 * 1024;
 const STEP_MS: u64 = 20;
 const DELAY_MS: u64 = 60;
 const LOAD_MS: u64 = 6_000;
@@ -28,9 +29,9 @@ struct Pair<'s> {
 }
 
 impl<'s> Pair<'s> {
-    fn new([us, eu, away]: &'s [Store; 3]) -> Self {
+    fn new([us, eu, away]: &'s [Store; 3], budget: usize) -> Self {
         settle(&[us, eu, away], 2);
-        [us, eu].iter().for_each(|store| store.settings().set_tombstone_budget(BUDGET));
+        [us, eu].iter().for_each(|store| store.settings().set_tombstone_budget(budget));
         let (links, askers) = ([Link::new(us, eu, 5), Link::new(eu, us, 5)], [0; 2].map(|_| Asker::new(at_ms(0).wall)));
         Self { links, wires: Default::default(), askers }
     }
@@ -52,14 +53,18 @@ impl<'s> Pair<'s> {
     }
 }
 
+fn regions(stripes: usize) -> [Store; 3] {
+    [1, 2, 3].map(|id| {
+        let peers = (1..=3).filter(|peer| *peer != id).map(region).collect();
+        Store::new(&StoreOptions { origin: origin(id, 0), peers, ..options(stripes, 100_000) })
+    })
+}
+
 /// Returns the jobs that were never taken. The first region adds `jobs` to each of some queues again and again, and
 /// deletes other keys. The `consumer` empties the queues each time.
 fn lost_jobs(queues: usize, jobs: usize, [add, take]: [&str; 2], consumer: usize) -> BTreeSet<String> {
-    let regions = [1, 2, 3].map(|id| {
-        let peers = (1..=3).filter(|peer| *peer != id).map(region).collect();
-        Store::new(&StoreOptions { origin: origin(id, 0), peers, ..options(16, 100_000) })
-    });
-    let (mut pair, mut waiting) = (Pair::new(&regions), BTreeSet::new());
+    let regions = regions(16);
+    let (mut pair, mut waiting) = (Pair::new(&regions, 512 * 1024), BTreeSet::new());
     for ms in (1..LOAD_MS / STEP_MS + 20).map(|step| step * STEP_MS) {
         for queue in (0..queues).filter(|_| ms % 100 == 0) {
             if ms < LOAD_MS {
@@ -84,5 +89,45 @@ fn queues_that_keep_running_empty_lose_no_job() {
         [(20, 1, ["RPUSH", "LPOP"], 1), (4, 20, ["SADD", "SPOP"], 1), (4, 20, ["RPUSH", "LPOP"], 0)]
     {
         assert_eq!(lost_jobs(queues, jobs, commands, consumer), BTreeSet::new(), "{commands:?} in region {consumer}");
+    }
+}
+
+/// For each type, what clients do to a key `$` at the time `#`. They also delete it, and set expiries.
+const COMMANDS: [[&str; 3]; 5] = [
+    ["RPUSH $ #", "LPOP $ 9", "LRANGE $ 0 -1"],
+    ["ZADD $ # #", "ZPOPMIN $ 9", "ZRANGE $ 0 -1"],
+    ["HINCRBY $ field 1", "HDEL $ field", "HGET $ field"],
+    ["INCR $", "GETDEL $", "GET $"],
+    ["SET $ #", "GETDEL $", "GET $"],
+];
+
+/// Returns random commands of both regions with their replies, and how many entries the first has forgotten early.
+/// Clients delete so many other keys that a small `budget` holds little more than the tombstones of one round trip.
+fn replies(seed: u64, budget: usize) -> (Vec<(String, Vec<String>)>, u64) {
+    let (regions, mut random) = (regions(2), Pcg64::seed_from_u64(seed));
+    let (mut pair, mut replies) = (Pair::new(&regions, budget), Vec::new());
+    let mut below = |end: usize| random.random_range(0..end);
+    // The third region counts as away after a second.
+    for ms in (1_500 / STEP_MS..LOAD_MS / STEP_MS).map(|step| step * STEP_MS) {
+        for _ in 0..10 {
+            let (kind, number) = (below(COMMANDS.len()), below(5));
+            let [add, take, read] = COMMANDS[kind];
+            let command = [add, add, add, add, take, take, read, read, "DEL $", "PEXPIRE $ 900"][below(10)];
+            let line = command.replace('$', &format!("{{{number}}}{kind}")).replace('#', &ms.to_string());
+            let reply = run(&regions[below(2)], &line, ms);
+            replies.push((line, reply));
+        }
+        (0..60).for_each(|key| _ = run(&regions[below(2)], &format!("DEL {{{}}}other:{ms}:{key}", below(5)), ms));
+        pair.step(ms + 1);
+    }
+    (replies, regions[0].counters().forgotten_early)
+}
+
+#[test]
+fn clients_get_the_same_replies_with_a_full_budget_as_without_a_limit() {
+    for seed in 0..2 {
+        let [(expected, _), (replies, forgotten)] = [usize::MAX, 96 * 1024].map(|budget| replies(seed, budget));
+        assert!(forgotten > 5_000, "{forgotten}");
+        assert_eq!(replies.iter().zip(&expected).find(|(reply, expected)| reply != expected), None, "seed {seed}");
     }
 }
