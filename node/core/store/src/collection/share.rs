@@ -170,7 +170,7 @@ impl<'a> Share<'a> {
         }
         cells.push(Cell { first: stamp, amount });
         if cells.len() > CELLS_PER_SHARE {
-            let closest = self.closest_cell();
+            let closest = self.closest_cell(settled);
             self.cells.unite(shape, |index, _| Some(index) == closest)?;
         }
         Some(())
@@ -213,9 +213,15 @@ impl<'a> Share<'a> {
     }
 
     /// Returns the index of the cell that is closest to an untouched one before it, for its age.
-    fn closest_cell(&self) -> Option<usize> {
+    ///
+    /// A write stays: a region is removed, and the others drain and forget the `settled` cell. It ends at the region's
+    /// return, so it takes no later increments.
+    fn closest_cell(&self, settled: Time) -> Option<usize> {
         let starts: Vec<_> = self.cells.starts().map(|first| first.time.ntp64()).collect();
         let closeness = |index: &usize| {
+            if (starts[index - 1]..starts[*index]).contains(&settled.ntp64()) {
+                return 0.0;
+            }
             let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(starts[*index]);
             age as f64 / starts[*index].saturating_sub(starts[index - 1]) as f64
         };

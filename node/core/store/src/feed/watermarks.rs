@@ -57,7 +57,7 @@ impl Feed {
         };
         self.told = self.told.with(|origin, time| settled.listed(origin).map(|_| time));
         for (origin, time) in settled.iter().filter(is_said) {
-            if origin == own || time > self.told.at(origin) {
+            if origin == own || time > self.told.at(origin) && !is_of_base(store, Stamp { time, origin }) {
                 self.tell(Stamp { time, origin }, emit);
             }
         }
@@ -156,4 +156,13 @@ impl Feed {
         self.lanes.iter_mut().for_each(|lane| lane.minima = (u64::MAX, Seen::new()));
         self.minima = None;
     }
+}
+
+/// Returns whether only the base of `seen` may have reached a time of a removed region.
+///
+/// A write stays: the region returns, and a replica learns of that before its primary. The replica withdraws the base, but
+/// would take such a watermark for a real one.
+fn is_of_base(store: &Store, Stamp { time, origin }: Stamp) -> bool {
+    let is_member = (store.settings().peers() | bit(store.origin().region())) & bit(origin.region()) != 0;
+    !is_member && (0..store.stripes()).any(|index| time <= store.lock(index).seen().base_maximum())
 }

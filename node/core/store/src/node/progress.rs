@@ -7,6 +7,8 @@
 //! predecessors count. The latest of them is enough, since a successor sends the records that it has of its
 //! predecessors before its own watermark.
 
+use std::collections::BTreeSet;
+
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
 
@@ -93,6 +95,16 @@ impl Store {
     /// each slot its latest origin counts.
     pub fn seen_of_unheard(&self, region: RegionId, started: Time) -> Time {
         self.least_in(self.owned().as_deref().unwrap_or(&SlotSet::all()), region, None, started)
+    }
+
+    /// Returns the origins of a region that some slot has seen up to a time.
+    pub fn origins_seen_to(&self, region: RegionId, time: Time) -> BTreeSet<Origin> {
+        let mut origins = BTreeSet::new();
+        for stripe in (0..self.stripes()).map(|index| self.lock(index)) {
+            let seen = stripe.seen();
+            origins.extend(seen.origins().filter(|origin| origin.region() == region && seen.maximum(*origin) >= time));
+        }
+        origins
     }
 
     fn least_in(&self, slots: &SlotSet, region: RegionId, speaker: Option<(Origin, Time)>, started: Time) -> Time {

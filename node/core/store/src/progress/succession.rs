@@ -51,6 +51,11 @@ impl Succession {
         self.max_drift.store(nanos(max_drift), SeqCst);
     }
 
+    /// Returns how far the clocks of the region may differ.
+    pub fn max_drift(&self) -> Duration {
+        Duration::from_nanos(self.max_drift.load(SeqCst))
+    }
+
     /// Returns the latest time that may be promised to another region.
     pub(crate) fn limit(&self, now: Now) -> Time {
         let mut promise = self.promise.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,7 +71,7 @@ impl Succession {
     /// Returns whether a watermark of this region stems from a correct clock, which may have followed another one that
     /// is ahead. To stamp above any other would spread the fault.
     pub(crate) fn is_plausible(&self, watermark: Time, now: Time) -> bool {
-        watermark <= now.after(Duration::from_nanos(self.max_drift.load(SeqCst)).saturating_mul(2))
+        watermark <= now.after(self.max_drift().saturating_mul(2))
     }
 }
 

@@ -125,10 +125,18 @@ impl Stripe {
             held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted && !is_drained(held)
         };
         let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
+        // A write stays: a key expires here and is forgotten, and its creation is repeated. The entry would pass for an
+        // emptied collection, so a late extension would not fetch its members.
+        let is_forgotten = || {
+            let (head, has_arrived) = (&arrival.content.head, |it| self.knowledge.has_origin_watermark(at.slot, it));
+            sender.seen.is_none()
+                && head.greatest() <= self.floor(at.slot)
+                && head.latest.iter().chain([head.greatest()]).all(has_arrived)
+        };
         // A former primary returns patches that other regions may have folded without them.
         let is_too_late = || arrival.content.shape.is_patched() && written.time <= self.settings.frontier();
         record.is_some_and(is_later)
-            || sender.source == Source::Region && found.is_some_and(is_repeated)
+            || sender.source == Source::Region && found.map_or_else(is_forgotten, is_repeated)
             || self.has_flushed(at.slot, key, written)
             || sender.source == Source::Replica && found.is_some() && is_too_late()
     }

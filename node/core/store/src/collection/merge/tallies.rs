@@ -144,21 +144,23 @@ impl Meeting<'_> {
     /// counts as removed because of its trace.
     fn admit_to_served(&mut self, head: &mut Head, doubtful: &[Stamp], merged: &mut Merged) -> Option<bool> {
         let Self { member, terms: Terms { can_vouch, .. }, facts, .. } = *self;
-        let mut is_removed = false;
+        let (mut is_removed, mut unknown) = (false, Vec::new());
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = self.sent.expiry_stamp().filter(|stamp| member.value.is_some() && !facts.has_seen(*stamp));
         for &term in doubtful {
             let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);
             match news.map(|news| judge_old(head, &member.name, [term, news], can_vouch, facts, merged)) {
                 Some(Verdict::Lost) => return None,
-                Some(Verdict::Accepted | Verdict::Unknown) => {}
+                Some(Verdict::Accepted) => {}
+                Some(Verdict::Unknown) => unknown.push(term),
                 Some(Verdict::Removed) | None => {
                     self.sent.remove_until(term);
                     is_removed |= news.is_some();
                 }
             }
         }
-        Some(is_removed)
+        // An unknown term has hidden the collection.
+        if unknown.is_empty() { Some(is_removed) } else { self.admit_to_hidden(head, unknown).map(|()| is_removed) }
     }
 
     /// Returns whether the source has seen all that was forgotten here.

@@ -1,10 +1,10 @@
 //! A region is removed and added again. What it wrote meanwhile arrives, and what the others ended stays ended.
 
 use clock::Incarnation;
-use node_store::{EvictionPolicy, Store};
+use node_store::{EvictionPolicy, FeedItem, Store};
 
 use super::{Link, evict, forget_early, members, node, replica_of, run, settle, settle_and_ask, tend};
-use crate::support::{at_ms, origin, region};
+use crate::support::{at_ms, origin, parcel::Parcel, region};
 
 /// Returns three regions that all have what these commands have written.
 fn regions(lines: &[&str]) -> [Store; 3] {
@@ -397,4 +397,35 @@ fn member_stays_removed_if_the_returning_region_has_created_its_set_as_well() {
     run(us, "SREM {t}k a", 20);
     let ms = add_again(regions, false);
     assert_eq!(everywhere(regions, "SMEMBERS {t}k", ms), ["b"]);
+}
+
+#[test]
+fn increments_made_meanwhile_count_after_a_drain_however_many_cells_they_fill() {
+    for hears_first in [false, true] {
+        let regions @ [us, _, asia] = &regions(&[]);
+        run(asia, "INCRBY {t}n 100", 4);
+        settle(&regions.each_ref(), 5);
+        remove(regions);
+        assert_eq!(run(us, "GETDEL {t}n", 10), ["100"]);
+        (0..10).for_each(|nth| _ = run(asia, "INCR {t}n", 20 + 100 * nth));
+        let ms = add_again(regions, hears_first);
+        assert_eq!(everywhere(regions, "GET {t}n", ms), ["10"]);
+    }
+}
+
+#[test]
+fn set_is_not_hidden_for_a_removed_member_that_only_the_watermark_of_a_later_primary_has_passed() {
+    let regions @ [us, _, asia] = &regions(&["SADD {t}k a"]);
+    run(asia, "SADD {t}k b", 5);
+    let mut link = Link::new(asia, us, 6);
+    let (mut batch, _) = link.send(at_ms(6), usize::MAX);
+    batch.retain(|parcel| parcel.item().key().is_some());
+    batch.push(Parcel::of(&FeedItem::Watermark { origin: origin(3, 1), time: at_ms(7).wall }));
+    link.deliver(&batch, at_ms(7), || {});
+    remove(regions);
+    run(asia, "SADD {t}k c", 10);
+    assert_eq!(run(us, "SREM {t}k b", 20), [":1"]);
+    welcome(regions);
+    Link::new(asia, us, 70).flow(70);
+    assert_eq!(members(us, 70), ["a", "c"]);
 }
