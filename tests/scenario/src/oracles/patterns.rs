@@ -15,7 +15,8 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     for key in order.keys() {
         let (Kind::Pattern(pattern), all) = (key.kind, order.operations(key)) else { continue };
         let stays = |one: &Operation| {
-            let is_kept = !history.may_be_forgotten(one.region, one.called, std::time::Duration::MAX);
+            let is_kept = !history.may_be_forgotten(one.region, one.called, std::time::Duration::MAX)
+                && !history.may_be_lost(one.region, one.called, one.returned);
             one.is_done() && is_kept && history.judged.contains(&one.region) && history.merges_patterns(one)
         };
         let is_deleted = |one: &Operation| {
