@@ -195,7 +195,7 @@ impl Sink for Link<'_> {
 
     fn applied(&mut self, applied: Applied) {
         let region = self.region;
-        region.links(|links| self.stream.applied(applied, &region.store, links));
+        region.links(|links| self.stream.applied(&applied, &region.store, links));
         self.count_records();
         let Some(Accepted { peer, .. }) = &self.admitted else { return };
         peer.metrics.r#in.bytes.count(applied.raw_bytes, applied.wire_bytes);

@@ -237,7 +237,8 @@ impl<C> Source for Link<'_, C> {
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
         let relayed = feed.relayed();
         let waiting = self.peer.departures(|departures| departures.waiting());
-        fill(feed, sender, &self.region.store, now);
+        let (region, store) = (self.region, &self.region.store);
+        fill(feed, sender, store, now, |origin, seen| region.links(|links| links.on_clock(store, origin, seen)));
         let (count, bytes) = self.peer.departures(|departures| departures.send(waiting, sender, now));
         if count > 0 {
             self.peer.metrics.out.sent_messages.increment(count as u64);

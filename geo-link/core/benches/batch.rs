@@ -84,6 +84,7 @@ fn envelope() -> Envelope {
         sent: Time::MAX,
         range: TimeRange::EMPTY,
         seen: None,
+        dates: Vec::new(),
     }
 }
 

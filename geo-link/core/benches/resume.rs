@@ -120,6 +120,7 @@ fn pump(mut feed: Feed, source: &Store, target: &Store, greeting: &[u8], now: No
             sent: now.wall,
             range: TimeRange::EMPTY,
             seen: None,
+            dates: Vec::new(),
         };
         let packed = packer.pack(&envelope, &mut body, &mut frame);
         cost.sending += began.elapsed();

@@ -33,6 +33,9 @@ pub const FRAGMENTS_SINCE: u16 = 5;
 /// The first version with the traces of what was forgotten early, and with remainders of collections.
 pub const TRACES_SINCE: u16 = 6;
 
+/// The first version whose batches date relayed watermarks.
+pub const DATES_SINCE: u16 = 6;
+
 /// The first version whose batches have sections.
 pub const SECTIONS_SINCE: u16 = 6;
 
@@ -222,6 +225,9 @@ pub const IDLE_ANSWER_DELAY: Duration = Duration::from_millis(480);
 
 /// The bytes of batches after which an answer is not delayed, so that the sender's window stays open.
 pub const UNANSWERED_BYTES_MAX: usize = 32 * 1024;
+
+/// The bytes of heartbeats after which [`IDLE_ANSWER_DELAY`] no longer holds. They could fill a small window.
+pub const IDLE_UNANSWERED_BYTES_MAX: usize = 2 * 1024;
 
 /// The time between two new watermarks of a busy link, and the least time between two batches to an owner that gets
 /// nothing but watermarks. Without it, every batch would visit every stripe, and wake every primary of the other

@@ -137,7 +137,7 @@ impl<N: Nodes> Splitter<N> {
     }
 
     /// Counts a forwarded batch from this region.
-    fn count(&self, from: &str, batch: Applied) {
+    fn count(&self, from: &str, batch: &Applied) {
         if let Some(source) = self.peers.find(|peer| peer.name == from) {
             source.metrics.count(batch.raw_bytes, batch.wire_bytes);
         }

@@ -111,7 +111,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
             self.handle_events(now)?;
             if let Some(batch) = self.split.poll_batch(now)? {
                 if let Some(stream) = &self.admitted {
-                    self.splitter.count(&stream.name, batch);
+                    self.splitter.count(&stream.name, &batch);
                 }
                 self.work_branches(now)?;
             }

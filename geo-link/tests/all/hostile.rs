@@ -86,6 +86,7 @@ fn batch_of(origin: Origin, epoch: u64, sequence: u64, body: &mut BodyWriter) ->
         sent,
         range: TimeRange::EMPTY,
         seen: None,
+        dates: Vec::new(),
     };
     Packer::new().pack(&envelope, body, &mut out);
     out

@@ -142,6 +142,7 @@ impl Writer {
                 sent: now.wall,
                 range: TimeRange::EMPTY,
                 seen: None,
+                dates: Vec::new(),
             };
             self.frame.clear();
             part.packer.pack(&envelope, &mut part.body, &mut self.frame);

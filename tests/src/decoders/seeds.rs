@@ -6,7 +6,7 @@ use clock::{Stamp, Time};
 use geo_link::tunnel::greeting::Wanted;
 use geo_link_core::{
     limits::PROTOCOL_VERSION,
-    stream::{Ack, BodyWriter, Envelope, Hello, Packer, Refusal, TimeRange, Want, Welcome},
+    stream::{Ack, BodyWriter, Envelope, Hello, Packer, Refusal, TimeRange, Vouched, Want, Welcome},
 };
 use node_cluster::{
     Epoch, Founder, Id, InboundStream, Joins, MapCommand, MovingSlots, Opening, Purpose, Report, Run, ShardId,
@@ -202,6 +202,7 @@ fn batch(sequence: u64) -> Vec<u8> {
         sent: NOW.wall,
         range,
         seen: Some(seen().into()),
+        dates: vec![(origin(3), Vouched { until: NOW.wall, sent: NOW.wall })],
     };
     framed(|out| _ = Packer::new().pack(&envelope, &mut body(), out))
 }

@@ -300,7 +300,8 @@ impl Incoming {
     }
 
     /// Notes that all items of a batch were applied.
-    pub fn applied<E>(&mut self, applied: Applied, store: &Store, links: &mut Links<E>) {
+    pub fn applied<E>(&mut self, applied: &Applied, store: &Store, links: &mut Links<E>) {
+        applied.relayed.iter().for_each(|&(origin, vouched)| links.vouched(origin, vouched));
         if let Some(id) = self.id().filter(|_| applied.has_watermark) {
             (self.has_caught_up, self.was_behind) = (true, false);
             applied.vouched.into_iter().for_each(|vouched| links.vouched(id.origin, vouched));

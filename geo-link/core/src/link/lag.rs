@@ -16,8 +16,8 @@
 //!
 //! Stamps themselves may lie ahead of their clock by up to `max_drift`, as after a restart or a promotion. A watermark
 //! from the future says nothing about the writes that are made after it was sent, so it counts as of that moment
-//! ([`Leads`]). That moment is unknown for one that comes through a third region, or that a former primary has
-//! received. For one that has waited behind a backlog, it is later than the moment at which it was taken.
+//! ([`Dates`]). A relay passes the moment on. Where it is unknown, as for what a former primary has received, the
+//! watermark counts as `max_drift` older.
 //!
 //! # Slots that were never seen
 //! While some slot has seen nothing of a region, a write of any age may be missing. `seen` is zero then, and the lag is
@@ -25,21 +25,19 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use clock::{Estimate, Offset, Origin, RegionId, Time};
+use clock::{Estimate, Offset, Origin, Time};
 
 use crate::{limits::ORIGINS_MAX, stream::Vouched};
 
-/// The origins whose latest watermark lay ahead of their clock.
+/// The latest watermark of each origin that has come with the time at which it was sent.
 #[derive(Debug, Default)]
-pub(crate) struct Leads(BTreeMap<Origin, Vouched>);
+pub(crate) struct Dates(BTreeMap<Origin, Vouched>);
 
-impl Leads {
-    /// Notes the latest watermark of an origin. Beyond [`ORIGINS_MAX`], the oldest is forgotten.
+impl Dates {
+    /// Notes a watermark of an origin. Beyond [`ORIGINS_MAX`], the oldest is forgotten.
     pub(crate) fn note(&mut self, origin: Origin, vouched: Vouched) {
-        if vouched.until > vouched.sent {
+        if self.0.get(&origin).is_none_or(|known| known.until <= vouched.until) {
             self.0.insert(origin, vouched);
-        } else {
-            self.0.remove(&origin);
         }
         if self.0.len() > ORIGINS_MAX {
             let oldest = self.0.iter().min_by_key(|(_, vouched)| vouched.until).map(|(origin, _)| *origin);
@@ -47,10 +45,14 @@ impl Leads {
         }
     }
 
-    /// Returns the time on a region's clock up to which its writes have arrived, if its stamps are `seen` that far.
-    pub(crate) fn on_clock(&self, region: RegionId, seen: Time) -> Time {
-        let open = self.0.iter().filter(|(origin, vouched)| origin.region() == region && seen <= vouched.until);
-        open.map(|(_, vouched)| vouched.sent).fold(seen, Time::min)
+    /// Returns the time on an origin's clock up to which its writes have arrived, if its stamps are `seen` that far.
+    pub(crate) fn on_clock(&self, origin: Origin, seen: Time, max_drift: Duration) -> Time {
+        let earliest = seen.before(max_drift);
+        match self.0.get(&origin) {
+            Some(&Vouched { until, sent }) if seen <= until => seen.min(sent),
+            Some(&Vouched { until, sent }) => earliest.max(until.min(sent)),
+            None => earliest,
+        }
     }
 }
 
@@ -76,7 +78,8 @@ mod tests {
     use clock::{Estimate, Incarnation, Now, Offset, Origin, RegionId, Time};
     use node_store::{Claim, FeedItem, Intake, Seen, Store, StoreOptions};
 
-    use super::certainly_ahead;
+    use super::{Dates, certainly_ahead};
+    use crate::stream::Vouched;
 
     const SECOND: Duration = Duration::from_secs(1);
     const START: Time = Time::from_unix_ms(1_800_000_000_000);
@@ -154,6 +157,17 @@ mod tests {
         watermark(&store, 0, after(1));
         // This is the case in a replica that becomes the primary during a network partition.
         assert_eq!(lag_told(&store, Duration::ZERO, after(31)), 30 * SECOND);
+    }
+
+    #[test]
+    fn watermark_without_a_date_counts_as_max_drift_older() {
+        let (mut dates, speaker) = (Dates::default(), origin(2, 0));
+        assert_eq!(dates.on_clock(speaker, after(10), 3 * SECOND), after(7));
+        dates.note(speaker, Vouched { until: after(10), sent: after(9) });
+        // A slower relay brings an earlier watermark.
+        dates.note(speaker, Vouched { until: after(5), sent: after(5) });
+        let on_clock = [8, 10, 11, 20].map(|seen| dates.on_clock(speaker, after(seen), 3 * SECOND));
+        assert_eq!(on_clock, [8, 9, 9, 17].map(after));
     }
 
     #[test]

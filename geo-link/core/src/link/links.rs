@@ -20,7 +20,7 @@ use crate::{
     link::{
         LinkId, RefillOptions, Wish,
         admission::Admission,
-        lag::{Leads, certainly_ahead, lag},
+        lag::{Dates, certainly_ahead, lag},
         refill::Refill,
         relay::LastHeard,
         replicated::Replicated,
@@ -67,7 +67,7 @@ pub struct Links<E> {
     /// The incoming streams, by the origin of their records.
     streams: BTreeMap<Origin, (LinkId, E)>,
     peers: BTreeMap<RegionId, Peer>,
-    leads: Leads,
+    dates: Dates,
     /// Whether [`LinksEvent::Complete`] was returned, or the store was complete from the start.
     told_complete: bool,
     wishes_changed: bool,
@@ -103,7 +103,7 @@ impl<E> Links<E> {
             refill,
             streams: BTreeMap::new(),
             peers,
-            leads: Leads::default(),
+            dates: Dates::default(),
             wishes_changed: false,
             row: None,
             replicated: Replicated::default(),
@@ -242,9 +242,14 @@ impl<E> Links<E> {
         }
     }
 
-    /// Notes the latest watermark that an origin has sent itself.
+    /// Notes when an origin has sent a watermark.
     pub fn vouched(&mut self, origin: Origin, vouched: Vouched) {
-        self.leads.note(origin, vouched);
+        self.dates.note(origin, vouched);
+    }
+
+    /// Returns the time on an origin's clock up to which its writes have arrived, if its stamps are `seen` that far.
+    pub fn on_clock(&self, store: &Store, origin: Origin, seen: Time) -> Time {
+        self.dates.on_clock(origin, seen, store.settings().succession.max_drift())
     }
 
     /// Sets whether the records of a stream lie too far ahead of the local clock to be applied.
@@ -327,7 +332,8 @@ impl<E> Links<E> {
         } else {
             store.seen_of(from, seen, Time::ZERO)
         };
-        lag(self.leads.on_clock(from, seen), peer.map_or(Duration::ZERO, |peer| peer.ahead), now.wall)
+        let on_clock = store.origins_seen_to(from, seen).into_iter().map(|origin| self.on_clock(store, origin, seen));
+        lag(on_clock.fold(seen, Time::min), peer.map_or(Duration::ZERO, |peer| peer.ahead), now.wall)
     }
 }
 
@@ -527,6 +533,18 @@ mod tests {
             let (lag, age_of_next_write) = lag_after(until, sent, asked);
             assert_eq!(lag, age_of_next_write);
         }
+    }
+
+    #[test]
+    fn watermark_that_a_former_primary_has_received_counts_as_max_drift_older() {
+        let (store, mut links) = after_a_cut();
+        let (at, drift) = (now(Duration::ZERO), Duration::from_millis(500));
+        store.settings().succession.set_max_drift(drift);
+        let lag = |links: &Links<_>| links.lag(&store, &store.seen_minima(at), region(2), at);
+        assert_eq!(lag(&links), Duration::from_secs(60) + drift);
+        let cut = at.wall.before(Duration::from_secs(60));
+        links.vouched(hello(2, 1, 1).origin, Vouched { until: cut, sent: cut });
+        assert_eq!(lag(&links), Duration::from_secs(60));
     }
 
     /// Returns a store that has seen both peers until a minute ago.

@@ -1,12 +1,12 @@
 //! The end of a stream at the store whose writes it carries to another region: what links add to a
 //! [`Source`](crate::stream::Source). The counterpart of `incoming`.
 
-use clock::{Now, Origin, RegionId};
-use node_store::{Feed, Polled, Scope, Store};
+use clock::{Now, Origin, RegionId, Time};
+use node_store::{Feed, FeedItem, Polled, Scope, Store};
 
 use crate::{
     link::admission::answered,
-    stream::{Sender, SenderEvent, Want},
+    stream::{Sender, SenderEvent, Vouched, Want},
 };
 
 impl Want {
@@ -42,19 +42,33 @@ pub fn handle_sender_event(event: &SenderEvent, peer: RegionId, sender: &mut Sen
 
 /// Fills a batch from the feed. Asks for another welcome if the feed does not cover everything that it should: slots
 /// have moved to this node, or regions have to be relayed, and only the peer knows what it has seen of those.
-pub fn fill(feed: &mut Feed, sender: &mut Sender, store: &Store, now: Now) {
+///
+/// `on_clock` is [`Links::on_clock`](super::Links::on_clock). It dates the watermarks of relayed regions.
+pub fn fill(feed: &mut Feed, sender: &mut Sender, store: &Store, now: Now, on_clock: impl Fn(Origin, Time) -> Time) {
     if feed.lacks_slots(store) || !feed.relay(store, sender.deaf()) {
         sender.ask();
     }
     sender.prepare(feed, store, now);
     let (room, position) = (sender.room(), feed.position());
-    let polled = if sender.is_heartbeat_due(now) {
-        feed.poll(store, now, room, |item| sender.push(item))
-    } else if sender.is_busy() {
-        feed.poll_records(store, now, room, |item| sender.push(item))
-    } else {
-        feed.poll_news(store, now, room, |item| sender.push(item))
+    let (is_heartbeat_due, is_busy, mut relayed) = (sender.is_heartbeat_due(now), sender.is_busy(), Vec::new());
+    let push = |item: &FeedItem<'_>| {
+        if let FeedItem::Watermark { origin, time } = *item
+            && origin.region() != store.origin().region()
+        {
+            relayed.push((origin, time));
+        }
+        sender.push(item)
     };
+    let polled = if is_heartbeat_due {
+        feed.poll(store, now, room, push)
+    } else if is_busy {
+        feed.poll_records(store, now, room, push)
+    } else {
+        feed.poll_news(store, now, room, push)
+    };
+    for (origin, until) in relayed {
+        sender.add_date(origin, Vouched { until, sent: on_clock(origin, until) });
+    }
     // A relayed watermark waits for two heartbeats, so these stay short.
     if feed.position() != position || polled == Polled::More || !feed.relayed().is_empty() {
         sender.note_change(now);

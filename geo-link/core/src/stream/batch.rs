@@ -20,11 +20,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     limits::{
-        BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LARGE_ITEM_BYTES, LZ4_RATIO_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-        SECTIONS_SINCE,
+        BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LARGE_ITEM_BYTES, LZ4_RATIO_MAX, ORIGINS_MAX, PROTOCOL_VERSION,
+        PROTOCOL_VERSION_MIN, SECTIONS_SINCE,
     },
     stream::{
-        BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange,
+        BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange, Vouched,
         codec::{Dictionary, FRAGMENTED, STORED},
         frame::{put_frame, put_payload, read_payload},
         row::{Row, SeenRow, read_origin},
@@ -51,6 +51,8 @@ pub struct Envelope {
     pub range: TimeRange,
     /// What the sender's region has seen in all its slots; sent at intervals.
     pub seen: Option<SeenRow>,
+    /// When the watermarks of relayed origins have left those origins.
+    pub dates: Vec<(Origin, Vouched)>,
 }
 
 /// The wire format of the envelope and the body. Positional: new fields are added at the end, with a default.
@@ -73,8 +75,14 @@ struct Wire<'a> {
     body: &'a [u8],
     #[serde(borrow, default, with = "serde_bytes", skip_serializing_if = "Option::is_none")]
     fragment: Option<&'a [u8]>,
-    #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
-    sections: Vec<SectionWire<'a>>,
+    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    sections: Option<Vec<SectionWire<'a>>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dates: Vec<(u16, u64, u64)>,
+}
+
+fn read_date((origin, until, sent): (u16, u64, u64)) -> Result<(Origin, Vouched), Malformed> {
+    Ok((read_origin(origin)?, Vouched { until: Time::from_ntp64(until), sent: Time::from_ntp64(sent) }))
 }
 
 /// The size of a batch.
@@ -197,6 +205,7 @@ impl Summary {
 
     fn put(self, envelope: &Envelope, (codec, body): (u8, &[u8]), extras: Extras<'_>, out: &mut Vec<u8>) -> Packed {
         let (Self { count, range, raw_bytes, hash }, Extras { fragment, sections }) = (self, extras);
+        let has_sections = !sections.is_empty() || !envelope.dates.is_empty();
         let wire = Wire {
             version: envelope.version,
             origin: envelope.origin.bits(),
@@ -212,11 +221,12 @@ impl Summary {
             sent: envelope.sent.ntp64(),
             seen: envelope.seen.as_ref().map_or_else(Row::default, SeenRow::to_wire),
             body,
-            fragment: Some(fragment).filter(|_| !fragment.is_empty() || !sections.is_empty()),
-            sections: sections.iter().map(Section::to_wire).collect(),
+            fragment: Some(fragment).filter(|_| !fragment.is_empty() || has_sections),
+            sections: has_sections.then(|| sections.iter().map(Section::to_wire).collect()),
+            dates: envelope.dates.iter().map(|(of, it)| (of.bits(), it.until.ntp64(), it.sent.ntp64())).collect(),
         };
         let start = out.len();
-        out.reserve(wire.sections.iter().map(SectionWire::bytes).sum());
+        out.reserve(wire.sections.iter().flatten().map(SectionWire::bytes).sum());
         put_frame(out, FrameKind::Batch, |out| put_payload(out, &wire));
         Packed { count, raw_bytes, wire_bytes: out.len() - start }.with(sections)
     }
@@ -346,7 +356,7 @@ impl Unpacker {
         let Wire { version, epoch, sequence, round, .. } = wire;
         let summary = Summary::of_wire(wire.count, [wire.first, wire.last], wire.raw_bytes, wire.hash);
         let (Summary { count, raw_bytes, .. }, fragment) = (summary, wire.fragment.unwrap_or_default());
-        let least = if wire.sections.is_empty() { PROTOCOL_VERSION_MIN } else { SECTIONS_SINCE };
+        let least = if wire.sections.is_none() { PROTOCOL_VERSION_MIN } else { SECTIONS_SINCE };
         if !(least..=PROTOCOL_VERSION).contains(&version) {
             return Err(Malformed::Payload("batch", format!("version {version}")));
         }
@@ -359,7 +369,7 @@ impl Unpacker {
         }
         self.fragments.extend_from_slice(fragment);
         let layout = summary.check(&raw)?;
-        let sections = Section::all_of_wire(&wire.sections, raw_bytes_max - raw_bytes)?;
+        let sections = Section::all_of_wire(&wire.sections.unwrap_or_default(), raw_bytes_max - raw_bytes)?;
         let envelope = Envelope {
             version,
             origin: read_origin(wire.origin)?,
@@ -369,6 +379,7 @@ impl Unpacker {
             sent: Time::from_ntp64(wire.sent),
             range: sections.iter().fold(summary.range, |range, section| range.with(section.summary().range)),
             seen: SeenRow::from_wire(wire.seen)?,
+            dates: wire.dates.into_iter().take(ORIGINS_MAX).map(read_date).collect::<Result<_, _>>()?,
         };
         let packed = Packed { count, raw_bytes, wire_bytes: payload.len() + FRAME_HEAD_BYTES }.with(&sections);
         let is_timed = !fragment.is_empty() || raw_bytes >= LARGE_ITEM_BYTES;

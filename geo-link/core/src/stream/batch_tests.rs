@@ -13,7 +13,7 @@ use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, 
 use super::{Envelope, Packer, Unpacker, Wire, put_payload};
 use crate::{
     limits::PROTOCOL_VERSION,
-    stream::{BodyWriter, Inbox, Layout, Malformed, TimeRange},
+    stream::{BodyWriter, Inbox, Layout, Malformed, TimeRange, Vouched},
 };
 
 /// An item that owns its bytes.
@@ -143,6 +143,7 @@ fn envelope() -> Envelope {
         sent: Time::from_unix_ms(1_800_000_000_000),
         range: TimeRange::EMPTY,
         seen: Some([(Origin::new(RegionId::MAX, Incarnation::FIRST), Time::MAX)].into_iter().collect::<Seen>().into()),
+        dates: Vec::new(),
     }
 }
 
@@ -161,6 +162,15 @@ fn payload(frame: &[u8]) -> &[u8] {
 }
 
 const RAW_MAX: usize = 1 << 20;
+
+#[test]
+fn dates_survive_the_round_trip() {
+    let Envelope { origin, sent, .. } = envelope();
+    let dated = Envelope { dates: vec![(origin, Vouched { until: sent.next(), sent })], ..envelope() };
+    let mut frame = Vec::new();
+    Packer::new().pack(&dated, &mut BodyWriter::new(), &mut frame);
+    assert_eq!(Unpacker::new().unpack(payload(&frame), RAW_MAX).unwrap().envelope, dated);
+}
 
 proptest! {
     #[test]
@@ -266,7 +276,8 @@ fn lie(codec: u8, raw_bytes: u32, hash: u64, count: u32, body: &[u8]) -> Vec<u8>
         seen: row,
         body,
         fragment: None,
-        sections: Vec::new(),
+        sections: None,
+        dates: Vec::new(),
     };
     let mut payload = Vec::new();
     put_payload(&mut payload, &wire);

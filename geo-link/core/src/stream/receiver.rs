@@ -35,7 +35,7 @@ use node_store::{FeedItem, Fill, Seen};
 use crate::{
     limits::{
         DATABASES_SINCE, FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, IDLE_AFTER,
-        KEEPALIVE, LACK_FRAME_BYTES_MAX, MESSAGES_SINCE, UNANSWERED_BYTES_MAX,
+        IDLE_UNANSWERED_BYTES_MAX, KEEPALIVE, LACK_FRAME_BYTES_MAX, MESSAGES_SINCE, UNANSWERED_BYTES_MAX,
     },
     stream::{
         Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
@@ -122,7 +122,7 @@ pub enum ReceiverEvent {
 }
 
 /// Facts about a batch that was applied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     /// Bytes before compression.
     pub raw_bytes: usize,
@@ -135,14 +135,16 @@ pub struct Applied {
     pub has_watermark: bool,
     /// The last watermark of the sender's own origin, if there was one.
     pub vouched: Option<Vouched>,
+    /// The watermarks of relayed origins.
+    pub relayed: Vec<(Origin, Vouched)>,
 }
 
-/// A watermark of a sender's own origin.
+/// A watermark, and when its origin has sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vouched {
-    /// Everything that the sender has stamped up to this time was sent.
+    /// Everything that the origin has stamped up to this time was sent.
     pub until: Time,
-    /// When it was sent, on the sender's clock. That is earlier if the stamps are ahead of the clock.
+    /// When it was sent, on the origin's clock. That is earlier if the stamps are ahead of the clock.
     pub sent: Time,
 }
 
@@ -464,7 +466,7 @@ impl Receiver {
     }
 
     /// Notes that all items of the batch were forwarded to other nodes, which have not applied them yet.
-    pub fn note_forwarded(&mut self, now: Now, batch: Batch) -> Applied {
+    pub fn note_forwarded(&mut self, now: Now, mut batch: Batch) -> Applied {
         let has_watermark = std::mem::take(&mut self.watermarks) > 0;
         self.caught_up = self.caught_up.or(has_watermark.then_some(batch.envelope.sequence));
         if has_watermark {
@@ -476,6 +478,7 @@ impl Receiver {
             delay: self.ages.take_oldest().map(|oldest| now.wall.since(oldest)),
             has_watermark,
             vouched: self.vouched.take().map(|until| Vouched { until, sent: batch.envelope.sent }),
+            relayed: std::mem::take(&mut batch.envelope.dates),
         };
         self.unpacker.recycle(batch);
         applied
@@ -633,7 +636,8 @@ impl Receiver {
 
     fn answer_delay(&self) -> Duration {
         let ReceiverOptions { answer_delay, idle_answer_delay, .. } = self.options;
-        if self.answered >= self.changed + IDLE_AFTER { answer_delay.max(idle_answer_delay) } else { answer_delay }
+        let is_idle = self.answered >= self.changed + IDLE_AFTER && self.unanswered_bytes < IDLE_UNANSWERED_BYTES_MAX;
+        if is_idle { answer_delay.max(idle_answer_delay) } else { answer_delay }
     }
 
     fn reads_base(&self) -> bool {

@@ -55,7 +55,17 @@ fn batch_in(round: u32, sequence: u64, items: &[FeedItem<'_>]) -> Vec<u8> {
         body.push(item);
     }
     let (origin, sent, range) = (origin(1), START.wall, TimeRange::EMPTY);
-    let envelope = Envelope { version: PROTOCOL_VERSION, origin, epoch: 4, sequence, round, sent, range, seen: None };
+    let envelope = Envelope {
+        version: PROTOCOL_VERSION,
+        origin,
+        epoch: 4,
+        sequence,
+        round,
+        sent,
+        range,
+        seen: None,
+        dates: Vec::new(),
+    };
     payload(|out| {
         Packer::new().pack(&envelope, &mut body, out);
     })
@@ -141,6 +151,7 @@ fn batch_out_of_order_or_of_another_connection_is_malformed() {
         sent: START.wall,
         range: TimeRange::EMPTY,
         seen: None,
+        dates: Vec::new(),
     };
     let latest = PROTOCOL_VERSION;
     let others = [envelope(latest, origin(1), 5), envelope(latest, origin(3), 4), envelope(latest - 1, origin(1), 4)];

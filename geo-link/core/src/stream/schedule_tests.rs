@@ -221,7 +221,7 @@ impl Source for Writes<'_> {
     }
 
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
-        fill(feed, sender, self.0, now);
+        fill(feed, sender, self.0, now, |_, seen| seen);
     }
 }
 

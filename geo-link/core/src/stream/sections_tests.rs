@@ -60,7 +60,7 @@ fn surge_makes_batches_wait_until_they_are_large_enough_for_sections() {
             written += each_ms;
             link.sender.handle_news(link.now);
             while link.sender.poll_items(link.now) {
-                fill(&mut link.feed, &mut link.sender, &link.from, link.now);
+                fill(&mut link.feed, &mut link.sender, &link.from, link.now, |_, seen| seen);
                 link.exchange();
             }
         }
@@ -211,7 +211,7 @@ impl Link {
         self.now = self.now.after(pause);
         if self.sender.takes_items() {
             self.sender.hurry(self.now);
-            fill(&mut self.feed, &mut self.sender, &self.from, self.now);
+            fill(&mut self.feed, &mut self.sender, &self.from, self.now, |_, seen| seen);
         }
         self.exchange();
     }
@@ -277,7 +277,8 @@ fn section(slots: std::ops::Range<u16>, item: &FeedItem<'_>) -> Section {
 /// Returns the payload of a batch that has only these sections.
 fn payload(version: u16, sections: &[Section]) -> Vec<u8> {
     let (origin, sent, range) = (origin(1), START.wall, TimeRange::EMPTY);
-    let envelope = Envelope { version, origin, epoch: 1, sequence: 1, round: 1, sent, range, seen: None };
+    let envelope =
+        Envelope { version, origin, epoch: 1, sequence: 1, round: 1, sent, range, seen: None, dates: Vec::new() };
     let mut inbox = Inbox::new(1 << 20);
     Packer::new().pack_with(&envelope, &mut BodyWriter::new(), Extras { fragment: &[], sections }, inbox.buffer());
     inbox.next_frame().unwrap().unwrap().1.to_vec()

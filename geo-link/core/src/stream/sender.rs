@@ -38,7 +38,7 @@
 //! [large value](super::overtaking) is queued here.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     mem,
     sync::Arc,
     time::Duration,
@@ -49,13 +49,13 @@ use node_store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        APPLIED_BYTES_PER_SECOND_MIN, BATCH_STRETCH_MAX, BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE,
-        FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, KEEPALIVE, MESSAGES_SINCE, ORPHANS_INTERVAL,
-        PARTS_SINCE, SECTIONS_SINCE, TRACES_SINCE, WAITING_SHARE,
+        APPLIED_BYTES_PER_SECOND_MIN, BATCH_STRETCH_MAX, BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, DATES_SINCE,
+        FRAGMENTS_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, KEEPALIVE, MESSAGES_SINCE, ORIGINS_MAX,
+        ORPHANS_INTERVAL, PARTS_SINCE, SECTIONS_SINCE, TRACES_SINCE, WAITING_SHARE,
     },
     stream::{
         Ack, Audit, BodyWriter, Echo, Envelope, Extras, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer,
-        Parcel, Refusal, Section, SenderOptions, StreamEnd, TimeRange, Want, Welcome,
+        Parcel, Refusal, Section, SenderOptions, StreamEnd, TimeRange, Vouched, Want, Welcome,
         allowance::Flight,
         filling::{Filled, Filling},
         frame::put_ask,
@@ -160,6 +160,8 @@ pub struct Sender {
     row: Option<SeenRow>,
     /// When the watermark in the next batch left its origin, if it is forwarded.
     vouched_at: Option<Time>,
+    /// The same for the relayed watermarks.
+    dates: BTreeMap<Origin, Vouched>,
     schedule: Schedule,
     /// How many own records were pushed since the feed was last polled.
     records: usize,
@@ -230,6 +232,7 @@ impl Sender {
             in_flight_bytes: 0,
             row: None,
             vouched_at: None,
+            dates: BTreeMap::new(),
             records: 0,
             is_hurried: false,
             first_watermark: None,
@@ -429,6 +432,13 @@ impl Sender {
     /// Makes the next batch say that it was `sent` then, because it forwards a watermark of that time.
     pub(crate) const fn set_vouched_at(&mut self, sent: Time) {
         self.vouched_at = Some(sent);
+    }
+
+    /// Makes the next batch say when a watermark of a relayed origin has left that origin.
+    pub(crate) fn add_date(&mut self, origin: Origin, vouched: Vouched) {
+        if self.version >= DATES_SINCE && self.dates.len() < ORIGINS_MAX {
+            self.dates.insert(origin, vouched);
+        }
     }
 
     /// Refuses a peer that may not speak for its region. The last frame gives the reason.
@@ -792,6 +802,7 @@ impl Sender {
             sent: self.vouched_at.take().unwrap_or(now.wall),
             range: TimeRange::EMPTY,
             seen: row.map(|row| row.for_version(self.version)),
+            dates: mem::take(&mut self.dates).into_iter().collect(),
         }
     }
 
@@ -909,6 +920,7 @@ impl Sender {
 
     fn drop_items(&mut self) {
         (self.body, self.sections, self.vouched_at) = (BodyWriter::new(), Vec::new(), None);
+        self.dates.clear();
         self.surge = Surge::default();
         (self.is_sealed, self.is_long, self.first_watermark) = (false, false, None);
         self.overtaking.clear();

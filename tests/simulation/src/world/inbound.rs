@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use clock::{Now, Offset, Origin, RegionId, Time};
+use clock::{Now, Offset, RegionId};
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
 use node_cluster::{Peer, Refilling, Run, ShardIncarnation};
 use node_store::Store;
@@ -19,8 +19,6 @@ pub(super) struct Inbound {
     pub(super) peers: Vec<Peer>,
     /// The wait of a primary that has loaded a snapshot.
     pub(super) catch_up: Refilling,
-    /// The latest watermark that each origin has sent here itself.
-    pub(super) vouched: BTreeMap<Origin, Time>,
     /// The offset that was last measured of each region's clock.
     pub(super) offsets: BTreeMap<RegionId, Offset>,
 }
@@ -36,8 +34,7 @@ impl Inbound {
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        let (vouched, offsets) = Default::default();
-        Self { run, incarnation, links, peers, catch_up: Refilling::default(), vouched, offsets }
+        Self { run, incarnation, links, peers, catch_up: Refilling::default(), offsets: BTreeMap::new() }
     }
 
     /// Replaces the other regions. Returns the former ones.

@@ -368,10 +368,7 @@ impl Sink for Owner<'_> {
     }
 
     fn applied(&mut self, applied: Applied) {
-        self.inbound
-            .vouched
-            .extend(self.receiving.stream.id().zip(applied.vouched).map(|(id, it)| (id.origin, it.until)));
-        self.receiving.stream.applied(applied, &self.process.store, &mut self.inbound.links);
+        self.receiving.stream.applied(&applied, &self.process.store, &mut self.inbound.links);
     }
 
     fn answer(&mut self, receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {

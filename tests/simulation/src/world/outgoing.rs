@@ -342,7 +342,7 @@ impl Source for Writes<'_> {
             let polled = feed.poll(self.store, now, sender.room(), |item| sender.push(item));
             return sender.fed(now, polled);
         }
-        fill(feed, sender, self.store, now);
+        fill(feed, sender, self.store, now, |origin, seen| self.links.on_clock(self.store, origin, seen));
     }
 }
 

@@ -15,8 +15,8 @@ use super::Owner;
 use crate::{
     limits::{ARRIVING_INTERVAL, WATERMARKS_INTERVAL},
     stream::{
-        Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, Section, SeenRow, Sender,
-        SenderEvent, SenderOptions, StreamEnd, Vouched, Want,
+        Applied, Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, Section, SeenRow, Sender,
+        SenderEvent, SenderOptions, StreamEnd, Want,
     },
 };
 
@@ -226,10 +226,11 @@ impl Branch {
         self.sender.set_claim(claim);
     }
 
-    /// Tells the owner when the pushed watermark has left the stream's sender.
-    pub(super) const fn note_vouched(&mut self, vouched: Vouched) {
+    /// Tells the owner when the pushed watermarks have left their origins.
+    pub(super) fn note_dates(&mut self, applied: &Applied) {
         if self.is_in {
-            self.sender.set_vouched_at(vouched.sent);
+            applied.vouched.into_iter().for_each(|vouched| self.sender.set_vouched_at(vouched.sent));
+            applied.relayed.iter().for_each(|&(origin, vouched)| self.sender.add_date(origin, vouched));
         }
     }
 

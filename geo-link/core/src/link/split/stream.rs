@@ -442,9 +442,7 @@ impl Split {
         let row = batch.envelope.seen.as_ref();
         self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row, batch.is_timed));
         let applied = self.receiver.note_forwarded(now, batch);
-        if let Some(vouched) = applied.vouched {
-            self.branches.iter_mut().for_each(|branch| branch.note_vouched(vouched));
-        }
+        self.branches.iter_mut().for_each(|branch| branch.note_dates(&applied));
         Ok(applied)
     }
 

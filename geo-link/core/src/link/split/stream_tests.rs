@@ -119,7 +119,17 @@ fn batch_with(split: &mut Split, sequence: u64, item: &FeedItem<'_>) {
 
 fn envelope(sequence: u64) -> Envelope {
     let (sent, range) = (after(sequence).wall, TimeRange::EMPTY);
-    Envelope { version: PROTOCOL_VERSION, origin: origin(1), epoch: 1, sequence, round: 1, sent, range, seen: None }
+    Envelope {
+        version: PROTOCOL_VERSION,
+        origin: origin(1),
+        epoch: 1,
+        sequence,
+        round: 1,
+        sent,
+        range,
+        seen: None,
+        dates: Vec::new(),
+    }
 }
 
 /// Returns a stream with a message that follows an item for the second owner.

@@ -1,21 +1,15 @@
 //! The reported lag is never less than the real lag. At rest it is at most a heartbeat plus the latency.
 //!
 //! Lag is now minus `seen`: an upper bound for the age of the oldest missing write. It is computed from stamps,
-//! so it may be smaller by as much as clocks are off. Stamps may also lie up to `max_drift` ahead of their clock. Only
-//! a node that has the watermark from the origin itself can know that.
+//! so it may be smaller by as much as clocks are off.
 
 use std::{collections::BTreeMap, time::Duration};
-
-use clock::Time;
 
 use super::{
     super::{NAMES, faults::AHEAD_MAX},
     World,
 };
-use crate::{
-    Broken,
-    region::{DRIFT_MAX, Written},
-};
+use crate::{Broken, region::Written};
 
 /// Writes that may not have arrived everywhere, with the index of the region that wrote them.
 #[derive(Debug, Default)]
@@ -114,10 +108,6 @@ impl World {
         let (now, id) = (process.clock.at(self.now), self.regions[from].make.id);
         // A node reports no lag for a region until the map that adds it has arrived.
         inbound.peers.iter().find(|peer| peer.id == id)?;
-        let seen = process.store.lock(process.store.stripe_of(written.address.slot)).seen().of(written.address.slot);
-        let latest = seen.iter().filter(|(origin, _)| origin.region() == id).max_by_key(|(_, time)| *time);
-        let is_indirect = |(origin, time)| time > inbound.vouched.get(&origin).copied().unwrap_or(Time::ZERO);
-        let slack = if latest.is_some_and(is_indirect) { slack + DRIFT_MAX } else { slack };
         let told = match self.options.broken {
             Some(Broken::ReportsNoLag) => Duration::ZERO,
             _ => *told.entry((to, index, from)).or_insert_with(|| {
