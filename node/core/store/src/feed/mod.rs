@@ -39,6 +39,7 @@
 //! watermarks says how far everything was sent, and for which slots
 //! rounds     makes watermarks for a link that never sends everything
 //! relay      carries the writes of regions that the consumer does not hear
+//! reports    notes what the consumer gets from third regions
 //! backlog    says what is left to send
 //! prefetch   loads the entries that are sent next
 //! ```
@@ -57,6 +58,7 @@ mod pieces;
 mod poll;
 mod prefetch;
 mod relay;
+mod reports;
 mod rounds;
 mod scan;
 mod sections;
@@ -129,8 +131,10 @@ pub struct Feed {
     /// The owed slots that the consumer was told.
     owed: Arc<SlotSet>,
     relay: Relay,
-    /// What the consumer had seen at the start, and what it was sent since.
+    /// What the consumer had seen at the start, what it was sent since, and what it has reported of third regions.
     seen: SeenTable,
+    /// No watermark of an earlier feed is later.
+    began: Time,
     /// For each origin, the slots in which it has ended and all its records here were queued.
     ended: BTreeMap<Origin, SlotSet>,
     /// The version of the speakers when `ended` was last updated.
@@ -194,6 +198,7 @@ impl Feed {
             owed: Arc::default(),
             relay: Relay::default(),
             seen,
+            began: Time::ZERO,
             ended: BTreeMap::new(),
             ended_as_of: None,
             lanes: Vec::new(),

@@ -58,6 +58,9 @@ pub(super) struct Scan {
     since: Seen,
     /// The least of `since` over all relevant origins.
     low: Time,
+    /// The same without the origins that no longer speak, and for each of those.
+    low_of_speakers: Time,
+    lows_of_silent: Vec<(Origin, Time)>,
     /// What this node had seen when the scan began.
     seen: Seen,
     /// The regions of which it claims less than that, as bits.
@@ -189,15 +192,19 @@ impl Scan {
         let limited =
             |origin: Origin, time: Time| if origin.region() == own.region() { time.min(passed_on) } else { time };
         let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then(|| limited(origin, time)));
-        if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
-            // In a slot that this node does not own, a replica may still hold records from before this origin gave the
-            // slot away.
-            seen.advance(own, stripe.watermark(context.now.wall).min(promised));
-        }
         // For a silent origin, records heard ahead of its last watermark count as well: they may already be forgotten
         // here.
         let mut reached = stripe.knowledge.heard().of(slot);
         reached.join(&seen);
+        if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
+            // In a slot that this node does not own, a replica may still hold records from before this origin gave the
+            // slot away.
+            seen.advance(own, stripe.watermark(context.now.wall).min(promised));
+            // A replica stamps nothing, so the primary that it returns records to is not behind it.
+            if is_real(own) {
+                reached.advance(own, seen.at(own));
+            }
+        }
         let floor = stripe.floor(slot).time;
         if floor > Time::ZERO && floor <= seen.base() {
             // The origin of what was forgotten may no longer be listed, and this node may never have heard its record.
@@ -209,8 +216,11 @@ impl Scan {
         let is_third = |origin: Origin| ![context.own, context.consumer.region()].contains(&origin.region());
         let is_level = |origin| is_third(origin) && reached.listed(origin).is_some_and(|time| time > Time::ZERO);
         let counts = |origin: &Origin| is_behind(*origin) || context.matrix.speaks(*origin, slot) && !is_level(*origin);
-        let low = origins.filter(counts).map(lacks_after(&since, &reached, context)).min();
-        let low = low.unwrap_or(Time::ZERO);
+        let lacks_after = lacks_after(&since, &reached, context);
+        let mut lows: Vec<_> = origins.filter(counts).map(|origin| (origin, lacks_after(origin))).collect();
+        let low = lows.iter().map(|(_, time)| *time).min().unwrap_or(Time::ZERO);
+        let is_silent = |origin| is_real(origin) && origin != own && !context.matrix.speaks(origin, slot);
+        let low_of_speakers = lows.extract_if(.., |(origin, _)| !is_silent(*origin)).map(|(_, time)| time).min();
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
             Stage::Beginning { is_run: true }
         } else {
@@ -220,8 +230,19 @@ impl Scan {
         let known = stripe.knowledge.known(slot);
         let is_due = known.absent().next().is_some() || stripe.knowledge.has_forgotten_early(slot);
         let telling = Telling { known, is_due, told: None };
-        let mut scan =
-            Self { slot, stage, position, whole: false, since: sent_since, low, seen, held_back: 0, telling };
+        let mut scan = Self {
+            slot,
+            stage,
+            position,
+            whole: false,
+            since: sent_since,
+            low,
+            low_of_speakers: low_of_speakers.unwrap_or(low),
+            lows_of_silent: lows,
+            seen,
+            held_back: 0,
+            telling,
+        };
         scan.whole = scan.must_be_whole(stripe, context, is_reset);
         scan.telling.is_due |= scan.whole && floor > Time::ZERO;
         scan
@@ -238,7 +259,11 @@ impl Scan {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
-        (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
+        // The last watermark of a failed primary may arrive long after its last write, and under later floors.
+        let silent =
+            self.lows_of_silent.iter().filter(|(of, low)| stripe.knowledge.latest_write(self.slot, *of) > *low);
+        let low = silent.map(|(_, low)| *low).fold(self.low_of_speakers, Time::min);
+        (is_reset || low < table.floor.time || lacks_fills || is_resent)
             && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
@@ -340,7 +365,6 @@ impl Scan {
 /// An origin may have begun and ended during a cut. By succession its stamps lie above the watermarks of its
 /// predecessors, so that is no reason to send a slot whole.
 fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(Origin) -> Time {
-    let is_real = |origin: Origin| origin.incarnation() != Incarnation::UNBORN;
     // Sorted once: a region that restarts often has hundreds of origins.
     let watermarks = LazyCell::new(move || {
         let heard = since.iter().filter(|&(origin, time)| is_real(origin) && context.matrix.birth(origin) < time);
@@ -354,6 +378,10 @@ fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(O
         let latest = watermarks.range((region, Time::ZERO)..(region, reached.at(origin))).next_back();
         latest.map_or(seen, |(_, time)| seen.max(*time))
     }
+}
+
+fn is_real(origin: Origin) -> bool {
+    origin.incarnation() != Incarnation::UNBORN
 }
 
 fn tell_traces(

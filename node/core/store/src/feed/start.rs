@@ -34,6 +34,7 @@ impl Feed {
         for index in 0..store.stripes() {
             let mut stripe = store.lock(index);
             stripe.log.note_reader();
+            feed.began = feed.began.max(stripe.knowledge.hlc.last());
             let mut lane = Lane { slots: feed.slots.clone(), overlap, ..Lane::new(stripe.log.start()) };
             lane.queue_lost(&stripe, |origin| scope.contains(origin), &feed.seen);
             if scope == Scope::Everything {

@@ -106,6 +106,9 @@ impl Feed {
         let owed = (scope == Scope::Everything).then(|| store.owed());
         let has_announced = self.announce(store, owed.as_deref(), emit);
         let bytes = self.follow_owned(store, &matrix, emit);
+        if walk == Walk::Settling {
+            self.follow_reports(store.origin(), &matrix);
+        }
         let (needs_rounds, owned_changes) = (self.needs_rounds(now), self.owned.as_ref().map(|_| owned_changes));
         let visited = if walk == Walk::Records { self.stripes_with_records(store, needs_rounds) } else { u64::MAX };
         let pass = &Pass {

@@ -125,6 +125,7 @@ impl Knowledge {
 
     /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
     pub(crate) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
+        self.note_unheard(floor);
         forgotten.latest.iter().for_each(|(origin, time)| self.forgotten.advance_slot(slot, origin, time));
         self.floor_mut(slot).note_withheld([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
     }

@@ -56,6 +56,8 @@ pub(crate) struct Knowledge {
     seen: SeenTable,
     /// Records beyond `seen` have come ahead of their watermark, which never comes if their origin has failed.
     heard: SeenTable,
+    /// Up to this time, slots may account for writes that are not in `heard`.
+    unheard: Time,
     scans_arrived: u64,
     /// The highest base before one was lowered. Replicas may still count records up to it as seen.
     former_base: Time,
@@ -85,6 +87,7 @@ impl Knowledge {
             settings,
             seen: SeenTable::new(slots.clone()),
             heard: SeenTable::new(slots.clone()),
+            unheard: Time::ZERO,
             scans_arrived: 0,
             former_base: Time::ZERO,
             dropped: SlotSet::new(),
@@ -140,6 +143,7 @@ impl Knowledge {
             let mut kept: SlotSet = [self.slots.clone()].into_iter().collect();
             kept.subtract(&self.dropped);
             self.seen.advance_all(kept.ranges(), former, reached);
+            self.note_unheard(reached);
         }
         self.dropped = SlotSet::new();
     }
@@ -172,7 +176,7 @@ impl Knowledge {
         self.tables_mut().into_iter().for_each(|table| table.lower(limit));
         self.coverage.lower(limit);
         self.lower_traces(limit);
-        self.former_base = self.former_base.min(limit);
+        (self.former_base, self.unheard) = (self.former_base.min(limit), self.unheard.min(limit));
         self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));
     }
 

@@ -17,6 +17,17 @@ impl Knowledge {
         &self.heard
     }
 
+    /// Returns a time after which another origin has no write in a slot, held or forgotten.
+    pub(crate) fn latest_write(&self, slot: Slot, origin: Origin) -> Time {
+        self.heard.at(slot, origin).max(self.unheard)
+    }
+
+    /// Notes that a slot accounts for writes up to a time that it has not installed: it has refused them, has stamped them
+    /// itself, or has taken over their floor.
+    pub(crate) fn note_unheard(&mut self, time: Time) {
+        self.unheard = self.unheard.max(time);
+    }
+
     /// Returns the number of scans that have arrived. Each raises `seen` in one slot alone.
     pub(crate) const fn scans_arrived(&self) -> u64 {
         self.scans_arrived

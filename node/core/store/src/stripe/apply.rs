@@ -234,6 +234,7 @@ impl Stripe {
     fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
         let is_news = !self.knowledge.has_seen(slot, stamp);
         if is_news {
+            self.knowledge.note_unheard(stamp.time);
             self.knowledge.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
             self.knowledge.note_lost(slot, stamp.time, true);
             self.knowledge.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region(), false)], stamp);

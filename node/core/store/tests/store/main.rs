@@ -3,6 +3,7 @@
 mod conflicts;
 mod deposed;
 mod eviction;
+mod failovers;
 mod feeds;
 mod fills;
 mod forgetting;
