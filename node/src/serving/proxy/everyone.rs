@@ -1,5 +1,5 @@
-//! Commands about clients, their subscriptions, settings and the slow log. At the proxy port they cover every node of
-//! the region, since the clients of an application may be connected to any. A node that has failed is left out.
+//! Commands about clients, their subscriptions, settings, the slow log and the lag. At the proxy port they cover every
+//! node of the region, since the clients of an application may be connected to any. A node that has failed is left out.
 //!
 //! So is a node before 0.3.0, where it refuses the command: it has no channels. It also takes the connections of proxies
 //! for clients, so CLIENT KILL closes only those of its clients that are named by id or address.
@@ -12,6 +12,7 @@ use std::{cmp::Reverse, collections::BTreeSet, mem, ops::Range};
 use node_cluster::{ClusterMap, Health, NodeId};
 use node_protocol::{
     command_table::{Command, CommandId as C},
+    number,
     resp::{Args, ArgsBuf, Reply, Value},
 };
 
@@ -67,6 +68,8 @@ impl Worker {
             C::ConfigSet | C::ConfigResetstat | C::SlowlogReset => Join::Same,
             C::SlowlogLen => Join::Sum,
             C::SlowlogGet => Join::Latest(slow_entries_wanted(args).ok()?),
+            // Only primaries have links.
+            C::RegionLag => return Some(Request::everywhere(command, args, Join::Lags, &self.server.cluster.map())),
             _ => return None,
         };
         let is_name = |word: &[u8]| word.eq_ignore_ascii_case(b"id") || word.eq_ignore_ascii_case(b"addr");
@@ -167,6 +170,35 @@ pub(super) fn write_counts(answers: &[&UpstreamReply], reply: &mut Reply<'_>) ->
         };
         reply.bulk(text_of(name)?);
         reply.integer(arrays.iter().map(count).sum::<Result<_, _>>()?);
+    }
+    Ok(())
+}
+
+/// Writes each region with the greatest lag that any primary has behind it.
+pub(super) fn write_lags(answers: &[&UpstreamReply], reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+    let mut lags = Vec::<(&[u8], f64)>::new();
+    for answer in answers {
+        let pairs: Vec<_> = match &answer.value {
+            Value::Map(pairs) => pairs.iter().map(|(region, lag)| (region, lag)).collect(),
+            other => elements(other)?.as_chunks().0.iter().map(|[region, lag]| (region, lag)).collect(),
+        };
+        for (region, lag) in pairs {
+            let lag = if let Value::Double(lag) = lag {
+                *lag
+            } else {
+                number::parse_double(text_of(lag)?).ok_or(Unexpected)?
+            };
+            let region = text_of(region)?;
+            match lags.iter_mut().find(|(name, _)| *name == region) {
+                Some((_, greatest)) => *greatest = greatest.max(lag),
+                None => lags.push((region, lag)),
+            }
+        }
+    }
+    reply.map(lags.len());
+    for (region, lag) in lags {
+        reply.bulk(region);
+        reply.double(lag);
     }
     Ok(())
 }

@@ -82,6 +82,7 @@ impl Join {
             Self::Sum => reply.integer(integers(answers)?.iter().sum()),
             Self::Names => everyone::write_names(answers, &mut reply)?,
             Self::Counts => everyone::write_counts(answers, &mut reply)?,
+            Self::Lags => everyone::write_lags(answers, &mut reply)?,
             Self::Lines => everyone::write_lines(answers, &mut reply)?,
             Self::Latest(count) => everyone::write_latest(answers, *count, &mut reply)?,
             Self::Waited(_) | Self::Surveyed(_) => return Err(Unexpected),

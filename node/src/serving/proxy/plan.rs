@@ -110,6 +110,8 @@ pub(super) enum Join {
     Names,
     /// Names, each with the sum of its numbers.
     Counts,
+    /// Regions, each with the greatest of its lags.
+    Lags,
     /// All texts in a row.
     Lines,
     /// So many entries of slow logs, the latest first.

@@ -1,9 +1,14 @@
 //! The proxy port answers as one server does: in every database, in both protocols, and while slots move.
 
-use std::{collections::BTreeSet, fs, thread};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, thread,
+};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until, until_follows, with_lab, with_released_lab};
+use meridian_tests::{
+    Frozen, Lab, LoneNode, Release, fail_over, operate, until, until_follows, with_lab, with_released_lab,
+};
 use node_protocol::resp::Value;
 use redis::{Connection, cmd};
 use sim_wan::free_address;
@@ -307,6 +312,31 @@ fn proxy_of_a_replica_answers_a_transaction_with_a_script_without_keys() {
         let mut proxy = lab.connect_to_proxy(replica)?;
         let replies: [u32; 1] = redis::pipe().atomic().cmd("EVAL").arg("return 7").arg(0).query(&mut proxy)?;
         ensure!(replies == [7]);
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn proxy_of_a_replica_gives_the_lag_of_the_slowest_shard() {
+    with_lab(&["--regions=a,b", "--primaries=2", "--wan=none", LAB[2]], |lab| {
+        lab.until_caught_up()?;
+        let (a, b) = (lab.region("a"), lab.region("b"));
+        until_follows(&a.nodes[2])?;
+        let proxy = lab.proxy_of(&a.nodes[2])?;
+        // Both regions divide their slots alike, so only the second shard falls behind.
+        let _frozen = [Frozen::freeze(b.nodes[1].pid)?, Frozen::freeze(b.nodes[3].pid)?];
+        let behind = until("the second shard is behind", || {
+            Ok(Some(a.nodes[1].run::<(String, f64)>(&["REGION", "LAG"])?.1).filter(|lag| *lag > 2.0))
+        })?;
+        for protocol in [2, 3] {
+            let mut proxy =
+                redis::Client::open(format!("redis://{proxy}?protocol=resp{protocol}"))?.get_connection()?;
+            let lags: BTreeMap<String, f64> = cmd("REGION").arg("LAG").arg("b").query(&mut proxy)?;
+            ensure!(lags.len() == 1 && lags["b"] >= behind, "{lags:?}, but one shard is {behind} s behind");
+            let unknown = cmd("REGION").arg("LAG").arg("c").exec(&mut proxy);
+            ensure!(unknown.is_err_and(|error| error.to_string().contains("no such region")));
+        }
         Ok(())
     });
 }
