@@ -36,7 +36,7 @@ pub(crate) type Kept = HashSet<Box<[u8]>>;
 #[derive(Debug, Default)]
 pub(crate) struct Whole {
     pub(crate) kept: Kept,
-    /// The collections among those of which the source has only a part. It may have lost more than their pieces say.
+    /// The collections among those of which the source has only a part, and has not said up to when it has lost writes.
     pub(crate) partial: Kept,
     /// The fills that the source has sent. It holds them in spite of all that it has forgotten.
     pub(crate) fills: HashMap<Box<[u8]>, Stamp>,

@@ -190,7 +190,8 @@ impl Intake {
             let is_partial = self.source != Source::Original && piece.is_unsure() && !is_judged;
             if !is_partial || sender.told.is_some_and(|told| told.is_settled(piece.key)) {
                 whole.kept.insert(piece.key.into());
-                whole.partial.extend(is_partial.then(|| piece.key.into()));
+                // A write stays: the slot's losses include those of other keys, which may be later than this one's.
+                whole.partial.extend((is_partial && content.head.lost == Time::ZERO).then(|| piece.key.into()));
             }
         }
         let reveals_gap = match (self.source, outcome) {
