@@ -112,6 +112,29 @@ fn added_region_is_cloned_with_all_keys() {
     });
 }
 
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn change_of_owner_makes_no_region_send_its_keys_again() {
+    with_lab(&["--regions=a,b,c", "--primaries=2", "--replicas=1", "--wan=none"], |lab| {
+        let mut kept = Vec::new();
+        for region in &lab.regions {
+            kept.push_mut(Keys::new(&format!("kept-{}", region.name), SLOTS)).write(region)?;
+        }
+        Keys::new("deleted", SLOTS).run::<()>(&lab.regions[0], &["DEL", KEY])?;
+        lab.until_caught_up()?;
+        let (region, others) = (&lab.regions[0], || lab.regions[1..].iter().flat_map(|region| &region.nodes));
+        let received = || others().map(|node| node.metric("meridian_link_records_total")).sum::<Result<f64>>();
+        let before = received()?;
+        fail_over(lab, region, &region.nodes[2])?;
+        operate(lab, &region.nodes[0].name, &["rebalance", "--weight", "0=50", "--yes"])?;
+        lab.until_caught_up()?;
+        check(lab, &kept)?;
+        let resent = received()? - before;
+        ensure!(resent < (SLOTS / 10) as f64, "{resent} records were sent again");
+        Ok(())
+    });
+}
+
 /// Whether readers have asked for tokens to fill keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Readers {

@@ -39,7 +39,7 @@
 //! watermarks says how far everything was sent, and for which slots
 //! rounds     makes watermarks for a link that never sends everything
 //! relay      carries the writes of regions that the consumer does not hear
-//! reports    notes what the consumer gets from third regions
+//! reports    notes what the consumer has got in other ways
 //! backlog    says what is left to send
 //! prefetch   loads the entries that are sent next
 //! ```
@@ -131,7 +131,7 @@ pub struct Feed {
     /// The owed slots that the consumer was told.
     owed: Arc<SlotSet>,
     relay: Relay,
-    /// What the consumer had seen at the start, what it was sent since, and what it has reported of third regions.
+    /// What the consumer had seen at the start, what it was sent since, and what it has reported.
     seen: SeenTable,
     /// No watermark of an earlier feed is later.
     began: Time,

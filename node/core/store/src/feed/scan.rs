@@ -56,11 +56,9 @@ pub(super) struct Scan {
     whole: bool,
     /// What the consumer had seen of the slot before.
     since: Seen,
-    /// The least of `since` over all relevant origins.
+    /// For each relevant origin, a time below all its writes that the consumer lacks; and the least of these.
+    lows: Vec<(Origin, Time)>,
     low: Time,
-    /// The same without the origins that no longer speak, and for each of those.
-    low_of_speakers: Time,
-    lows_of_silent: Vec<(Origin, Time)>,
     /// What this node had seen when the scan began.
     seen: Seen,
     /// The regions of which it claims less than that, as bits.
@@ -217,10 +215,8 @@ impl Scan {
         let is_level = |origin| is_third(origin) && reached.listed(origin).is_some_and(|time| time > Time::ZERO);
         let counts = |origin: &Origin| is_behind(*origin) || context.matrix.speaks(*origin, slot) && !is_level(*origin);
         let lacks_after = lacks_after(&since, &reached, context);
-        let mut lows: Vec<_> = origins.filter(counts).map(|origin| (origin, lacks_after(origin))).collect();
+        let lows: Vec<_> = origins.filter(counts).map(|origin| (origin, lacks_after(origin))).collect();
         let low = lows.iter().map(|(_, time)| *time).min().unwrap_or(Time::ZERO);
-        let is_silent = |origin| is_real(origin) && origin != own && !context.matrix.speaks(origin, slot);
-        let low_of_speakers = lows.extract_if(.., |(origin, _)| !is_silent(*origin)).map(|(_, time)| time).min();
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
             Stage::Beginning { is_run: true }
         } else {
@@ -230,19 +226,8 @@ impl Scan {
         let known = stripe.knowledge.known(slot);
         let is_due = known.absent().next().is_some() || stripe.knowledge.has_forgotten_early(slot);
         let telling = Telling { known, is_due, told: None };
-        let mut scan = Self {
-            slot,
-            stage,
-            position,
-            whole: false,
-            since: sent_since,
-            low,
-            low_of_speakers: low_of_speakers.unwrap_or(low),
-            lows_of_silent: lows,
-            seen,
-            held_back: 0,
-            telling,
-        };
+        let mut scan =
+            Self { slot, stage, position, whole: false, since: sent_since, lows, low, seen, held_back: 0, telling };
         scan.whole = scan.must_be_whole(stripe, context, is_reset);
         scan.telling.is_due |= scan.whole && floor > Time::ZERO;
         scan
@@ -259,12 +244,14 @@ impl Scan {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
-        // The last watermark of a failed primary may arrive long after its last write, and under later floors.
-        let silent =
-            self.lows_of_silent.iter().filter(|(of, low)| stripe.knowledge.latest_write(self.slot, *of) > *low);
-        let low = silent.map(|(_, low)| *low).fold(self.low_of_speakers, Time::min);
-        (is_reset || low < table.floor.time || lacks_fills || is_resent)
-            && !stripe.settings.is_sabotaged(Sabotage::NoReset)
+        // Watermarks also rise without writes: the last one of a former primary may arrive under much later floors.
+        let has_written = |&&(origin, low): &&(Origin, Time)| {
+            origin == stripe.origin() || !is_real(origin) || stripe.knowledge.latest_write(self.slot, origin) > low
+        };
+        let is_under_floor = |low: Time| low < table.floor.time;
+        let lacks_forgotten = is_under_floor(self.low)
+            && (self.lows.is_empty() || self.lows.iter().filter(has_written).any(|(_, low)| is_under_floor(*low)));
+        (is_reset || lacks_forgotten || lacks_fills || is_resent) && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
     /// Emits the traces of the slot if they are news, and take no more than `bytes_max`.
@@ -362,8 +349,8 @@ impl Scan {
 /// Returns a time below all writes of an origin that a consumer lacks. It has seen `since`, and this node has `reached`
 /// more.
 ///
-/// An origin may have begun and ended during a cut. By succession its stamps lie above the watermarks of its
-/// predecessors, so that is no reason to send a slot whole.
+/// An origin may have just taken the slot over, or have begun and ended during a cut. By succession its stamps lie above
+/// the watermarks of its predecessors, so that is no reason to send a slot whole.
 fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(Origin) -> Time {
     // Sorted once: a region that restarts often has hundreds of origins.
     let watermarks = LazyCell::new(move || {
@@ -372,10 +359,12 @@ fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(O
     });
     move |origin| {
         let (seen, region) = (since.at(origin), origin.region());
-        if seen > since.base() || !is_real(origin) || context.other_region().is_none() {
+        let unheard = since.base().max(context.matrix.birth(origin));
+        if seen > unheard || !is_real(origin) || region == context.own && context.other_region().is_none() {
             return seen;
         }
-        let latest = watermarks.range((region, Time::ZERO)..(region, reached.at(origin))).next_back();
+        let until = Some(reached.at(origin)).filter(|time| *time > seen).unwrap_or(Time::MAX);
+        let latest = watermarks.range((region, Time::ZERO)..(region, until)).next_back();
         latest.map_or(seen, |(_, time)| seen.max(*time))
     }
 }

@@ -51,10 +51,11 @@ fn third_region_passes_on_only_the_last_writes_of_a_failed_primary() {
 }
 
 #[test]
-fn link_that_its_log_has_overtaken_sends_no_writes_of_third_regions() {
+fn link_that_its_log_has_overtaken_sends_no_writes_of_other_regions() {
     let [us, eu, ap] = &[1, 2, 3].map(|id| node(id, 3, 200));
     let mut links = links(&[us, eu, ap], 0);
     write_keys(us, 1);
+    run(ap, "SET {t}own value", 1);
     exchange(&mut links, 2);
     (0..1_000).for_each(|value| _ = run(eu, &format!("SET {{t}}hot {value}"), 5));
     let link = link_between(&mut links, eu, ap);
