@@ -373,7 +373,11 @@ impl Cut<'_> {
         let is_remainder = self.is_whole && head.dropped > Time::ZERO;
         // A consumer that needs a scan may have forgotten the key early. Only a copy shows that nothing is missing.
         let is_doubted = || matches!(wanted, Wanted::News(_)) && stored.removed() <= CREATION_REMOVALS_MAX;
-        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted()) {
+        let needs_copy =
+            is_creation && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted());
+        // Agreement: a remainder runs empty, a replica forgets it, and a client fills it again without a creation.
+        let is_refilled = is_remainder && self.is_local && is_first && taken.live > 0 && taken.live == view.len();
+        if !is_all && (needs_copy || is_refilled) {
             (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();

@@ -352,3 +352,20 @@ fn remainder_gets_the_rest_although_a_dead_region_has_written_before_the_last_de
     let ms = settle_and_ask(&[&us, &eu], 13);
     assert_eq!([&us, &eu].map(|store| members(store, ms)), [["a", "b"]; 2]);
 }
+
+#[test]
+fn replica_that_has_forgotten_an_emptied_remainder_gets_its_next_members() {
+    let [_large, small, _third] = regions(&["RPUSH queue old"]);
+    let replica = replica_of(&small);
+    let mut feed = Link::new(&small, &replica, 4);
+    evict(&small, "queue", 5);
+    run(&small, "RPUSH queue 1 2 3 4 5 6 7 8 9 10", 6);
+    feed.flow(6);
+    run(&small, "LPOP queue 10", 7);
+    feed.flow(7);
+    forget_early(&replica, 8);
+    assert_eq!(replica.census().tombstones, 0);
+    run(&small, "RPUSH queue job", 9);
+    feed.flow(9);
+    assert_eq!(run(&replica, "LRANGE queue 0 -1", 9), ["job"]);
+}
