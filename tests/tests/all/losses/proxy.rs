@@ -337,6 +337,8 @@ fn proxy_of_a_replica_gives_the_lag_of_the_slowest_shard() {
             let unknown = cmd("REGION").arg("LAG").arg("c").exec(&mut proxy);
             ensure!(unknown.is_err_and(|error| error.to_string().contains("no such region")));
         }
+        let direct = a.nodes[2].run::<(String, f64)>(&["REGION", "LAG", "b"]);
+        ensure!(direct.is_err_and(|error| format!("{error:#}").contains("ask the primary")));
         Ok(())
     });
 }

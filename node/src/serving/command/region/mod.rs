@@ -65,6 +65,7 @@ pub(super) fn lag(call: Context<'_, '_, '_>) -> Done {
     if let Some(name) = call.args.get(2) {
         links.retain(|link| link.from.as_bytes() == name);
         if links.is_empty() {
+            refuse_replica(&call)?;
             return Err(format!("ERR no such region '{}'", utf8(name)).into());
         }
     }
