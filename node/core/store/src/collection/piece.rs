@@ -375,9 +375,10 @@ impl Cut<'_> {
         let is_doubted = || matches!(wanted, Wanted::News(_)) && stored.removed() <= CREATION_REMOVALS_MAX;
         let needs_copy =
             is_creation && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted());
-        // Agreement: a remainder runs empty, a replica forgets it, and a client fills it again without a creation.
+        // Agreement: a remainder runs empty, a replica forgets it, and a client fills it again without a creation. So the
+        // former creation is repeated.
         let is_refilled = is_remainder && self.is_local && is_first && taken.live > 0 && taken.live == view.len();
-        if !is_all && (needs_copy || is_refilled) {
+        if !is_all && (needs_copy || is_refilled && taken.next.is_some()) {
             (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();
@@ -398,7 +399,7 @@ impl Cut<'_> {
             put_number(out, (self.arrived)().ntp64());
             put_number(out, self.regions);
         }
-        let has_creation = is_copy && taken.next.is_none() || is_creation && !is_all;
+        let has_creation = is_copy && taken.next.is_none() || (is_creation || is_refilled) && !is_all;
         if is_copy && stored.large.is_none() && head.is_sent_as_stored() {
             out.extend_from_slice(stored.head_bytes());
         } else {

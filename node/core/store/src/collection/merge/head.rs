@@ -49,7 +49,7 @@ impl Collection {
         if born > head.born && !has_more {
             if facts.is_copy() && piece.extent == Extent::Changes {
                 // A creation has all members that the primary has, whatever this replica has lost.
-                head.serve_after(Time::ZERO);
+                head.serve_after(dropped);
             }
             head.born = born;
             merged.note(born);
