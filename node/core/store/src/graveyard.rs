@@ -12,10 +12,10 @@
 //! The order is nearly that of stamps: for local deletes it is exact, and a marker whose value is older than the
 //! frontier never enters the queue. A grave whose key has been written since is skipped.
 //!
-//! A collection that has lost its last member is not deleted, but its trace would say so. That would cost the other side
-//! of a cut the jobs in a queue that has run empty here. So such entries are *spared* in a second queue, within a share
-//! of the budget. So are the changes that an eviction has kept of a collection which other regions hold, while there
-//! is room: its policy allows the loss of that key, and may not allow the loss of a queue.
+//! A collection that has lost its last member is not deleted. Its traces would cost the other side of a cut the members
+//! that it has added again, and after a drain or a new expiry all of them. So such entries are *spared* in a second
+//! queue, within a share of the budget. So are the changes that an eviction has kept of a collection which other regions
+//! hold, while there is room: its policy allows the loss of that key, and may not allow the loss of a queue.
 
 use std::collections::VecDeque;
 

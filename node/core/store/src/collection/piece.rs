@@ -159,6 +159,18 @@ impl<'a> Content<'a> {
         Self { shape, extent, ends_only_seen: true, ..Self::of_counter(head, Leaf::default()) }
     }
 
+    /// As [`of_ended`](Self::of_ended), for a source that has only removed the members of which it has a trace. It says
+    /// nothing about the expiry, so it has that of the `held` collection.
+    pub(crate) fn of_emptied(shape: Shape, held: &Head, gone: Stamp) -> Self {
+        let (&Head { expiry_stamp, extended, expiry, kept, .. }, ended) = (held, Self::of_ended(shape, held.top, gone));
+        Self { head: Head { expiry_stamp, extended, expiry, kept, ..ended.head }, ends_only_seen: false, ..ended }
+    }
+
+    /// Returns whether this is the copy [of an emptied collection](Self::of_emptied).
+    pub(super) fn is_emptied(&self) -> bool {
+        self.is_whole() && !self.has_source() && !self.ends_only_seen
+    }
+
     /// Returns whether a node has sent this whole copy. One [of an ended collection](Self::of_ended) is made up here.
     pub(super) const fn has_source(&self) -> bool {
         self.regions != 0

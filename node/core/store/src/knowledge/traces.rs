@@ -40,6 +40,14 @@ impl Knowledge {
         self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
     }
 
+    /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection whose shape has this number.
+    pub(crate) fn floor_of_member(&self, slot: Slot, (key, shape): (&[u8], u8), has_had: bool, floor: Stamp) -> Stamp {
+        if self.traces(slot).is_some_and(|traces| traces.is_only_emptied(Trace::of_key(key), [u64::MAX; 2], shape)) {
+            return self.floor_parts(slot).untraced().of_key(self.list(slot), key).part_of(floor, has_had);
+        }
+        self.floor_of(slot, key, has_had, floor)
+    }
+
     /// Returns the part of a slot's `floor` that counts for a record with the stamp `write`.
     ///
     /// A write stays: a relay sends the traces of a region for which it does not vouch. They stand for nothing that is
@@ -55,21 +63,20 @@ impl Knowledge {
     #[inline]
     pub(crate) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
         let floor = self.floor_parts(slot);
-        let all =
-            Untraced { stamp: Stamp::last_at(Time::MAX), early: Time::MAX, lost: floor.lost(), ..floor.untraced() };
-        match self.traces(slot) {
-            None => Untraced { early: floor.untraced().early, ..all }.of_key(self.list(slot), key),
-            Some(traces) if traces.has_key_by(Trace::of_key(key), [writers, 0]) => all,
-            Some(traces) if traces.confirmed > Time::ZERO && traces.has_key_by(Trace::of_key(key), [0, writers]) => {
-                let Untraced { stamp, early, .. } = floor.untraced();
-                Untraced {
-                    stamp: stamp.max(Stamp::last_at(traces.confirmed)),
-                    early: early.max(traces.confirmed),
-                    ..all
-                }
-            }
-            Some(_) => floor.untraced().of_key(self.list(slot), key),
-        }
+        let all = Untraced { stamp: Stamp::last_at(Time::MAX), lost: floor.lost(), ..floor.untraced() };
+        let Some(traces) = self.traces(slot) else { return all.of_key(self.list(slot), key) };
+        let (untraced, key) = (floor.untraced().of_key(self.list(slot), key), Trace::of_key(key));
+        let until = if traces.has_key_by(key, [writers, 0]) {
+            Time::MAX
+        } else if traces.confirmed > Time::ZERO && traces.has_key_by(key, [0, writers]) {
+            traces.confirmed
+        } else {
+            return untraced;
+        };
+        // An emptied collection has lost nothing, so it need not be hidden when other members arrive.
+        let lost = if traces.has_end_by(key, [writers; 2]) { floor.lost() } else { untraced.lost };
+        let Untraced { stamp, early, .. } = floor.untraced();
+        Untraced { stamp: stamp.max(Stamp::last_at(until)), early: early.max(until), lost, ..all }
     }
 
     /// Notes that a slot has forgotten these keys or members, which were written up to a stamp.

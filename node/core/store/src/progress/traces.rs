@@ -15,6 +15,9 @@
 //! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
 //! those regions: a region that has only evicted a value causes no doubt where the value was written.
 //!
+//! A collection that has only lost its last member leaves its traces under another hash of the key, and one of its shape.
+//! They do not put a collection of that shape in doubt.
+//!
 //! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
 //! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
 //! few recent deletes keeps all the keys that the sender had evicted before.
@@ -38,6 +41,8 @@ const GROWTH: usize = 16;
 const UNKNOWN: u64 = 1;
 /// The bit that is added to the lost bits if there are confirmed traces, and to the id of their writer in the hash.
 const CONFIRMED: u8 = 128;
+/// The number of shapes in which a collection can be emptied. They have the lowest numbers.
+const SHAPES: u8 = 4;
 
 /// The hash of a member, or of a key and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +62,16 @@ impl Trace {
     /// Returns the trace of a member of this key.
     pub(crate) fn of_member(self, name: &[u8]) -> Self {
         Self { hash: xxh3_64_with_seed(name, self.hash), ..self }
+    }
+
+    /// Returns what takes the place of this key in the traces of an emptied collection.
+    pub(crate) fn emptied(self) -> Self {
+        Self { hash: xxh3_64_with_seed(&[0], !self.hash), ..self }
+    }
+
+    /// Returns the trace which says that this key was emptied in a shape with this number.
+    pub(crate) fn of_shape(self, shape: u8) -> Self {
+        self.emptied().of_member(&[shape])
     }
 
     /// Returns the trace of a region's write to this key. It `is_confirmed` if only regions that are away may lack it.
@@ -116,11 +131,26 @@ impl Traces {
 
     /// As [`has_key`](Self::has_key), with the regions that count for unconfirmed traces, and for confirmed ones.
     pub(crate) fn has_key_by(&self, key: Trace, regions: [u64; 2]) -> bool {
+        self.has_end_by(key, regions) || self.may_have_members() && self.has_write_by(key.emptied(), regions)
+    }
+
+    /// As [`has_key_by`](Self::has_key_by), without the traces of emptied collections.
+    pub(crate) fn has_end_by(&self, key: Trace, regions: [u64; 2]) -> bool {
+        self.may_have_members() && self.has(key) || self.has_write_by(key, regions)
+    }
+
+    /// Returns whether the traces that these regions have left of a key only say that it was emptied in this shape.
+    pub(crate) fn is_only_emptied(&self, key: Trace, regions: [u64; 2], shape: u8) -> bool {
+        let is_only_shape = || (0..SHAPES).all(|other| self.has(key.of_shape(other)) == (other == shape));
+        self.may_have_members() && shape < SHAPES && is_only_shape() && !self.has_end_by(key, regions)
+    }
+
+    fn has_write_by(&self, key: Trace, regions: [u64; 2]) -> bool {
         let has = |is_confirmed| {
             let writers = self.writers[usize::from(is_confirmed)] & regions[usize::from(is_confirmed)];
             regions_in(writers).any(|region| self.has(key.by(region, is_confirmed)))
         };
-        self.may_have_members() && self.has(key) || has(false) || has(true)
+        has(false) || has(true)
     }
 
     pub(crate) const fn is_empty(&self) -> bool {

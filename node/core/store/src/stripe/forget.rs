@@ -150,7 +150,9 @@ impl Stripe {
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
         let is_traced =
             early || held.kind() == Kind::Tombstone && !held.is_collection() && self.knowledge.traces_deletes(slot);
-        let traces = is_traced.then(|| self.traces_of(held, stamp.time <= self.settings.confirmed()));
+        let is_confirmed = stamp.time <= self.settings.confirmed();
+        let emptied = if early { self.emptied(slot, held, is_confirmed) } else { None };
+        let traces = (is_traced && emptied.is_none()).then(|| self.traces_of(held, is_confirmed));
         let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
         let listed = self.knowledge.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
@@ -161,12 +163,15 @@ impl Stripe {
         if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
             self.collided = self.collided.max(stamp);
         }
-        self.knowledge.note_lost(slot, lost, early);
+        match &emptied {
+            Some(emptied) => self.note_emptied(slot, emptied, &writes, listed),
+            None => self.knowledge.note_lost(slot, lost, early),
+        }
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.table_mut(slot).raise_floor(stamp);
-            match traces {
+            match emptied.map(|emptied| emptied.traces).or(traces) {
                 Some(traces) => self.knowledge.add_traces(slot, &traces, stamp),
                 None => self.knowledge.note_settled(slot, stamp, listed),
             }
@@ -179,7 +184,12 @@ impl Stripe {
 
     /// Returns the traces that an entry leaves: one for each of its latest writes.
     pub(super) fn traces_of(&self, entry: Entry<'_>, is_confirmed: bool) -> Vec<Trace> {
-        let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
+        self.traces_by(entry, Trace::of_key(entry.key()), is_confirmed)
+    }
+
+    /// As [`traces_of`](Self::traces_of), with this hash for its key.
+    pub(super) fn traces_by(&self, entry: Entry<'_>, key: Trace, is_confirmed: bool) -> Vec<Trace> {
+        let mut writes = self.writes_of(entry);
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }

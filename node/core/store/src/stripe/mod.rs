@@ -19,6 +19,7 @@ mod compact;
 mod compress;
 mod counters;
 mod drains;
+mod emptied;
 mod events;
 mod evict;
 mod expire;

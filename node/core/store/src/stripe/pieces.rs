@@ -353,10 +353,22 @@ impl Stripe {
             let seen = Some(known.as_seen());
             let sender = Sender { source: end.source, seen, told: end.told, ..Sender::of_string(known.as_seen()) };
             let ended = Content::of_ended(shape, head.top, end.floor);
-            if self.apply_content(at, key, &ended, None, sender, end.now).is_err() {
-                // The heap is full. Members that may be deleted must not stay.
-                self.find(at, key).into_iter().for_each(|handle| self.forget(at.slot, handle));
-            }
+            self.apply_or_forget(at, key, &ended, sender, end.now);
+        }
+    }
+
+    /// Merges a copy that stands for a collection which its sender has forgotten.
+    pub(super) fn apply_or_forget(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        copy: &Content<'_>,
+        sender: Sender<'_>,
+        now: Time,
+    ) {
+        if self.apply_content(at, key, copy, None, sender, now).is_err() {
+            // The heap is full. Members that may be deleted must not stay.
+            self.find(at, key).into_iter().for_each(|handle| self.forget(at.slot, handle));
         }
     }
 

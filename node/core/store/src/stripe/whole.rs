@@ -14,14 +14,14 @@
 //! for it.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     time::Duration,
 };
 
 use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::{Stripe, collections::shape_of};
 use crate::{
     knowledge::Source,
     memory::{Entry, Handle, Item},
@@ -57,6 +57,8 @@ pub(crate) struct WholeEnd<'a> {
     pub(crate) seen: &'a Seen,
     /// The names that it has forgotten early, if it has said so.
     pub(crate) told: Option<&'a Told>,
+    /// Whether parts of large collections are still to come, and then the end again.
+    pub(crate) is_preliminary: bool,
     pub(crate) now: Time,
 }
 
@@ -82,6 +84,8 @@ struct Judge<'a> {
     /// The regions of which the source has forgotten writes that have not come here, with one bit for each id:
     /// any writes, and those up to its latest confirmed trace.
     unseen: [u64; 2],
+    /// The unsent collections that the source has only [emptied](super::emptied). Their keys count as without a trace.
+    emptied: BTreeSet<Box<[u8]>>,
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
     known: &'a Known,
     /// Whether this node mirrors the source: as a replica, the new owner of the slot, or the loader of a snapshot.
@@ -95,8 +99,9 @@ struct Judge<'a> {
 impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
-        let (told, doubts) =
-            self.untraced.filter(|(told, _)| !told.traces.has_key_by(Trace::of_key(key), self.unseen))?;
+        let is_untraced =
+            |told: &Told| !told.traces.has_key_by(Trace::of_key(key), self.unseen) || self.emptied.contains(key);
+        let (told, doubts) = self.untraced.filter(|(told, _)| is_untraced(told))?;
         Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
     }
 
@@ -137,12 +142,14 @@ impl Stripe {
             parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))
         };
         let guessed = Known::of_regions(if end.told.is_some() { 0 } else { forgotten.regions });
+        let unseen = [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
+            .map(|until| if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has, until) });
         let judge = Judge {
             others: doubts_at(&forgotten, &has),
             own: doubts_at(&forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
-            unseen: [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
-                .map(|until| if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has, until) }),
+            unseen,
+            emptied: self.emptied_at_source(slot, &whole.kept, end, unseen),
             known: end.told.map_or(&guessed, |told| &told.known),
             is_copy: source == Source::Original,
             has_local: source != Source::Region,
@@ -152,6 +159,9 @@ impl Stripe {
         let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
+        if let Some(told) = end.told.filter(|_| !end.is_preliminary) {
+            judge.emptied.iter().for_each(|key| self.end_emptied(slot, key, told, end));
+        }
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
@@ -189,6 +199,19 @@ impl Stripe {
             // A consumer that follows this node in everything must drop those records as well.
             self.append(Item::reset(slot, floor));
         }
+    }
+
+    /// Returns the keys of the collections that the source has emptied and forgotten, by writes of the `unseen` regions.
+    fn emptied_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
+        let told = end.told.filter(|told| told.traces.may_have_members() && end.source != Source::Original);
+        let Some(Told { traces, .. }) = told else { return BTreeSet::new() };
+        let is_emptied = |entry: &Entry<'_>| {
+            let key = Trace::of_key(entry.key());
+            shape_of(*entry)
+                .is_some_and(|shape| traces.has_key_by(key, unseen) && traces.is_only_emptied(key, unseen, shape as u8))
+        };
+        let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
+        entries.filter(|entry| !kept.contains(entry.key())).filter(is_emptied).map(|entry| entry.key().into()).collect()
     }
 
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it

@@ -69,12 +69,15 @@ impl Collection {
         let until = writes.map(|write| facts.doubted_until(write, gone)).max().unwrap_or_default();
         let (floor, mut latest) = (gone.min(Stamp::last_at(until)), Time::ZERO);
         if self.may_have_removed(floor) {
-            let sent = by_name(piece, self.members.shape);
+            let (shape, sent) = (self.members.shape, by_name(piece, self.members.shape));
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
-                    let counts =
-                        |term: &Stamp| !has_floor || facts.judge_unsent(&member.name, *term, gone) == Verdict::Removed;
+                    let counts = |term: &Stamp| match facts.judge_unsent((shape, &member.name), *term, gone) {
+                        Verdict::Removed => true,
+                        Verdict::Accepted => !has_floor && (facts.sender.told.is_none() || facts.is_copy()),
+                        Verdict::Lost | Verdict::Unknown => !has_floor,
+                    };
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
                 true
@@ -130,7 +133,8 @@ impl Collection {
                 }
                 return;
             }
-            if shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp) {
+            let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
+            if is_unfolded || piece.is_emptied() && !facts.source_has_trace(&member.name) {
                 return;
             }
             let mut tally = Tally::of(Some(member));
@@ -146,7 +150,7 @@ impl Collection {
             let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
-                match facts.judge_unsent(&member.name, term, gone) {
+                match facts.judge_unsent((shape, &member.name), term, gone) {
                     Verdict::Accepted => {}
                     Verdict::Removed => removed = removed.max(Some(term)),
                     // Only the extension of this field is unknown there, which says nothing about other members.

@@ -243,7 +243,8 @@ impl Intake {
         let floor = forgotten.latest.iter().map(|(origin, time)| Stamp { time, origin }).max().unwrap_or(Stamp::ZERO);
         let rules_agree = !self.prefixes_differ(store);
         let told = self.scanning.get(&slot).and_then(Option::as_ref);
-        let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), told, now: now.wall };
+        let (source, seen) = (self.source, &Seen::new());
+        let end = WholeEnd { source, rules_agree, floor, seen, told, is_preliminary: true, now: now.wall };
         stripe.finish_whole(slot, whole, end, &store.matrix());
     }
 
@@ -330,9 +331,8 @@ impl Intake {
             FeedItem::SlotEnd { slot, floor, seen } => {
                 let (whole, told) = (self.whole.remove(slot).unwrap_or_default(), self.scanning.remove(slot).flatten());
                 if let Some(floor) = *floor {
-                    let rules_agree = !self.prefixes_differ(store);
-                    let end =
-                        WholeEnd { source: self.source, rules_agree, floor, seen, told: told.as_ref(), now: now.wall };
+                    let (source, rules_agree, told) = (self.source, !self.prefixes_differ(store), told.as_ref());
+                    let end = WholeEnd { source, rules_agree, floor, seen, told, is_preliminary: false, now: now.wall };
                     stripe.finish_whole(*slot, &whole, end, &store.matrix());
                     if self.has_taken {
                         stripe.drop_unsent_fills(*slot, &whole);

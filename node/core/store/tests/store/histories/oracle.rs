@@ -200,9 +200,9 @@ impl Faults<'_> {
         self.plot.exists && is_collection && !self.has(Deed::Delete) && !self.has(Deed::Drain)
     }
 
-    /// Returns whether a region may have had to forget early that the key itself was deleted, emptied or dropped.
+    /// Returns whether a region may have had to forget early that the key itself was deleted or dropped, or its expiry.
     fn is_key_in_doubt(&self) -> bool {
-        let may_be_empty = !self.plot.exists && self.has(Deed::Remove);
+        let may_be_empty = !self.plot.exists && self.has(Deed::Remove) && self.has(Deed::Expire);
         // Only a region that has the members can say which ones it has removed.
         let is_unsure = |deed| deed == Deed::Remove && self.evictions().next().is_some();
         let ends = |(turn, (_, deed)): (usize, (usize, Deed))| {

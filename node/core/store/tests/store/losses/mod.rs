@@ -4,6 +4,7 @@ mod absences;
 mod changes;
 mod collections;
 mod copies;
+mod emptied;
 mod evictions;
 mod expiries;
 mod fields;

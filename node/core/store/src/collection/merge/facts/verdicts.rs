@@ -4,7 +4,7 @@ use clock::{Stamp, Time};
 
 use super::Facts;
 use crate::{
-    collection::head::Head,
+    collection::{head::Head, order::Shape},
     knowledge::Source,
     progress::{Seen, Told, Trace},
     records::bit,
@@ -58,7 +58,7 @@ impl Facts<'_> {
             return Verdict::Removed;
         }
         let settled = if has_had { Stamp::last_at(here.settings.frontier()).min(floor) } else { Stamp::ZERO };
-        let of_key = here.floor_of(slot, key, has_had, floor).max(settled);
+        let of_key = here.floor_of_member(slot, (key, self.content.shape as u8), has_had, floor).max(settled);
         if is_traced {
             Verdict::Removed
         } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
@@ -68,21 +68,27 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
-    pub(crate) fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
-        let is_traced = |told: &Told| told.traces.has(Trace::of_key(self.key).of_member(name));
+    /// Returns whether the source has a trace of a member.
+    pub(crate) fn source_has_trace(&self, name: &[u8]) -> bool {
+        self.sender.told.is_some_and(|told| told.traces.has(Trace::of_key(self.key).of_member(name)))
+    }
+
+    /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there. The
+    /// collection has this shape here.
+    pub(crate) fn judge_unsent(&self, (shape, name): (Shape, &[u8]), stamp: Stamp, gone: Stamp) -> Verdict {
         if !self.doubts(gone) {
             // Finality: a removal that was forgotten early may have reached the source ahead of its watermark.
-            let is_removed = self.sender.told.is_some_and(is_traced) && self.misses_ahead(stamp, gone);
+            let is_removed =
+                self.source_has_trace(name) && (self.misses_ahead(stamp, gone) || self.content.is_emptied());
             return if is_removed { Verdict::Removed } else { Verdict::Accepted };
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if is_traced(told) {
+        if self.source_has_trace(name) {
             Verdict::Removed
-        } else if stamp <= self.doubt_of_key(told, has_had, gone) {
+        } else if stamp <= self.doubt_of_key(told, shape, has_had, gone) {
             Verdict::Unknown
         } else {
             Verdict::Accepted
@@ -96,7 +102,7 @@ impl Facts<'_> {
             return Time::ZERO;
         }
         let until = |has_had: bool| match self.sender.told.filter(|told| !told.traces.may_have_members()) {
-            Some(told) => self.doubt_of_key(told, has_had, gone).time,
+            Some(told) => self.doubt_of_key(told, self.content.shape, has_had, gone).time,
             None if has_had || !self.content.ends_only_seen => gone.time,
             None => Time::ZERO,
         };
@@ -105,13 +111,14 @@ impl Facts<'_> {
 
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
     /// which has not arrived here. The source `has_had` the writes in question or not.
-    fn doubt_of_key(&self, told: &Told, has_had: bool, gone: Stamp) -> Stamp {
+    fn doubt_of_key(&self, told: &Told, shape: Shape, has_had: bool, gone: Stamp) -> Stamp {
         let seen = self.sender.seen.filter(|_| !self.is_copy());
         let ahead =
             |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
         let unseen =
             [told.traces.latest, told.traces.confirmed].map(|time| ahead(gone.min(Stamp::last_at(time)), true));
-        if told.traces.has_key_by(Trace::of_key(self.key), unseen) {
+        let (key, traces) = (Trace::of_key(self.key), &told.traces);
+        if traces.has_key_by(key, unseen) && (self.is_copy() || !traces.is_only_emptied(key, unseen, shape as u8)) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
