@@ -48,7 +48,7 @@ impl Content<'_> {
         // or will after this piece.
         let is_complete = head.as_ref().is_some_and(|head| !head.is_partial()) && !self.head.is_partial();
         // A write stays: a node that has started empty would pass for having removed what lies under the floor.
-        let is_behind = || may_floor_wait && self.leaf.members().any(|it| it.stamp <= self.head.gone && adds(&it));
+        let is_behind = || may_floor_wait && self.leaf.members().any(|it| it.oldest() <= self.head.gone && adds(&it));
         let extent = if is_complete && self.is_whole() && !is_behind() { self.extent.clone() } else { Extent::Partial };
         let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, resent: Stamp::ZERO, ..self.head.clone() };
         Some(Content { extent, head, leaf: Leaf(leaf), ..*self })

@@ -141,7 +141,11 @@ impl Collection {
         }
         if order.is_le() {
             if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
-                self.head.end_expiry();
+                // Finality: an expiry that has passed before the source's creation has ended the members here too.
+                match self.head.end().filter(|end| *end < sent.named && !facts.is_copy()) {
+                    Some(end) => self.clear(end),
+                    None => self.head.end_expiry(),
+                }
                 merged.is_regained = true;
             }
             return;
@@ -208,7 +212,7 @@ impl Collection {
         let (sent, cleared) = (&piece.head, self.head.cleared);
         let is_old = cleared <= sent.gone || facts.is_settled(cleared);
         let is_forgotten = facts.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
-        if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.stamp <= cleared) {
+        if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.oldest() <= cleared) {
             self.head.cleared = sent.cleared;
         }
     }

@@ -144,7 +144,12 @@ impl Collection {
                 false
             }
             held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
-                held.into_iter().for_each(|held| merged.note_taken(held, member, facts));
+                if let Some(held) = held {
+                    merged.note_taken(held, member, facts);
+                    if is_undone(held) {
+                        self.members.forget(&member.name);
+                    }
+                }
                 self.merge_tally(member, terms, false, facts, merged);
                 false
             }

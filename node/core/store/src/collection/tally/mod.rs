@@ -352,8 +352,9 @@ impl<'a> Tally<'a> {
         if self.reset() == Some(stamp) {
             return None;
         }
-        if self.ending.is_some() && self.terms().next().is_none() {
-            // The expiry was left for increments that had not arrived when the field was removed.
+        if self.ending.is_some_and(|ending| ending.life.time > dropped) && self.terms().next().is_none() {
+            // The expiry was left for increments that had not arrived when the field was removed. One whose terms were
+            // only dropped here still counts in other regions.
             self.ending = Some(Ending { life: stamp, stamp, expiry: None, has_lapsed: false });
         }
         self.share_of(stamp, dropped)?.add(shape, amount, stamp, settled)?;

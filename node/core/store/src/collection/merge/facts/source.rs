@@ -118,10 +118,12 @@ impl Facts<'_> {
                 // The source has passed on the last writes of a removed region before its own watermark.
                 is_early && time > seen.base()
             } else {
-                // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
+                // Nothing of a newcomer is forgotten before it has arrived here, unless this node has less data
+                // than its predecessor.
                 let is_heard = reached > Time::ZERO || Some(origin.region()) == self.sender.region;
                 let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
-                let is_copied = !has_met && (self.has_foreign || self.is_absent || has_lost());
+                let is_copied = !has_met && (self.has_foreign || self.is_absent)
+                    || (!has_met || reached > Time::ZERO) && has_lost();
                 !self.here.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };
             counts && reached < time.min(until)
