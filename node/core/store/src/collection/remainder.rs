@@ -236,7 +236,11 @@ impl Collection {
         // Agreement: the source evicts a patched string and begins a remainder, and this node folds the older patches.
         // They look ended, but live on in the base. Without a whole copy the source would serve only its later patches.
         let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
-        let is_first = sent.born > Stamp::ZERO || piece.extent == Extent::Changes && sent.named > before.named;
+        let is_first = match piece.extent {
+            Extent::Whole { to: None, .. } => true,
+            Extent::Changes => sent.born > Stamp::ZERO || sent.named > before.named,
+            _ => false,
+        };
         merged.is_missed |= !has_got_copy
             && is_first
             && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more() || has_folded());

@@ -159,7 +159,9 @@ impl Stripe {
                 // Nothing that was forgotten here has ended a part of this collection.
                 // Agreement: this node evicts a key that other regions hold, and a newcomer brings its own members.
                 // `lost` stays then, or this node would serve those members as the whole collection.
-                let is_newcomer = sender.region.is_some_and(|region| self.knowledge.is_newcomer(at.slot, region));
+                let is_newcomer = sender
+                    .region
+                    .is_some_and(|by| [by, region].iter().any(|it| self.knowledge.is_newcomer(at.slot, *it)));
                 if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() {
                     head.lost = Time::ZERO;
                 }
@@ -205,8 +207,10 @@ impl Stripe {
     /// forgotten removals that have not come here, and has not said of which members.
     fn note_raised_floor(&mut self, arrival: &Arrival<'_>, gone: Stamp, is_behind: bool) {
         let &Arrival { at, key, content, sender, .. } = arrival;
-        if is_behind && (sender.is_scanning || content.ends_only_seen && sender.source == Source::Region) {
-            // A scan would have brought their traces. And a trace of what all regions have seen would only spread doubt.
+        let is_untraced = if sender.source == Source::Region { content.ends_only_seen } else { sender.is_scanning };
+        if is_behind && is_untraced {
+            // A trace of what all regions have seen would only spread doubt. A scan within the region would have brought
+            // the traces, which that of an older region does not.
             self.knowledge.note_untraced(at.slot, gone);
         } else if is_behind && sender.source != Source::Original {
             self.knowledge.add_traces(at.slot, &[Trace::of_key(key)], gone);

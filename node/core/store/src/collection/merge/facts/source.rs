@@ -16,7 +16,9 @@ impl Facts<'_> {
     pub(crate) fn is_settled(&self, stamp: Stamp) -> bool {
         // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
-        stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer)
+        // Nor has it waited for a replica that was far behind, and is the primary now.
+        let is_stale = self.sender.region.is_some() && (Time::ZERO.next()..stamp.time).contains(&self.content.arrived);
+        stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer) && !is_stale
     }
 
     /// As [`has_seen`](Self::has_seen), for the source.
@@ -108,10 +110,12 @@ impl Facts<'_> {
         let is_predecessor = |origin| are_siblings(origin, self.here.origin()) && origin != self.here.origin();
         let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > ours.at(origin));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
+            // Finality: a primary sends a delete and fails, and the source forgets the delete early. The watermark of the
+            // successor passes it. Unless the source counts as ahead, this node keeps the deleted members.
+            let has_last_writes =
+                is_early && !self.is_copy() && time > seen.base() && ours.at(origin) < time.min(until);
             if is_predecessor(origin) {
-                // Finality: a primary sends a delete and fails, and the source forgets the delete before the successor
-                // connects. Unless the source counts as ahead, the successor keeps the deleted members.
-                return is_early && !self.is_copy() && time > seen.base() && ours.at(origin) < time.min(until);
+                return has_last_writes;
             }
             let reached = self.here.known_of(self.slot, origin.region());
             let counts = if self.here.members() & bit(origin.region()) == 0 {
@@ -126,7 +130,8 @@ impl Facts<'_> {
                     || (!has_met || reached > Time::ZERO) && has_lost();
                 !self.here.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };
-            counts && reached < time.min(until)
+            let is_heard_primary = is_real(origin) && origin.region() != own && ours.at(origin) > Time::ZERO;
+            counts && (reached < time.min(until) || is_heard_primary && has_last_writes)
         };
         seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
     }
