@@ -64,7 +64,7 @@ fn count(node: &LoneNode, request: Request) -> Result<u64> {
     let run = |requests| {
         control("--zero", node.process.pid())?;
         Flood::new(request, KEYS, 16).send_all(node.port, requests)?;
-        dump(node.process.pid(), node.dir.path(), "serving::connection")
+        dump(node.process.pid(), node.dir.path(), "::connection::")
     };
     let short = run(REQUESTS / 10)?;
     Ok((run(REQUESTS / 10 + REQUESTS)? - short) / REQUESTS)
