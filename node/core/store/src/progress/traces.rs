@@ -131,7 +131,12 @@ impl Traces {
 
     /// As [`has_key`](Self::has_key), with the regions that count for unconfirmed traces, and for confirmed ones.
     pub(crate) fn has_key_by(&self, key: Trace, regions: [u64; 2]) -> bool {
-        self.has_end_by(key, regions) || self.may_have_members() && self.has_write_by(key.emptied(), regions)
+        self.has_end_by(key, regions) || self.has_emptied_by(key, regions)
+    }
+
+    /// As [`has_key_by`](Self::has_key_by), only for the traces of emptied collections.
+    pub(crate) fn has_emptied_by(&self, key: Trace, regions: [u64; 2]) -> bool {
+        self.may_have_members() && self.has_write_by(key.emptied(), regions)
     }
 
     /// As [`has_key_by`](Self::has_key_by), without the traces of emptied collections.

@@ -198,7 +198,10 @@ impl Collection {
     /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
     fn may_have_ended_here(&self, stamp: Stamp, facts: &Facts<'_>) -> bool {
         let is_dropped = self.head.is_lacking() || stamp.time <= self.head.dropped;
-        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp)
+        // Agreement: the expiry of an emptied collection lives on with the members that were on their way, until a
+        // client creates the key again.
+        let lives_on = || self.head.born < stamp && facts.was_emptied();
+        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp) && !lives_on()
     }
 
     /// Returns whether the source has applied all that was forgotten here.

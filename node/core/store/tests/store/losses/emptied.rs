@@ -151,3 +151,26 @@ fn no_job_is_lost_although_far_more_queues_run_empty_than_fit_into_the_budget() 
         assert_eq!(queues().filter(|queue| run(store, &format!("LRANGE {queue} 0 -1"), ms) != ["waiting"]).count(), 0);
     }
 }
+
+#[test]
+fn expiry_stays_in_all_regions_whenever_the_emptied_collection_is_forgotten() {
+    for ([add, take, read], order) in TYPES.into_iter().flat_map(|kind| orders().map(move |order| (kind, order))) {
+        for is_sent_first in [false, true] {
+            let regions @ [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+            on(us, add, "done", 1);
+            run(us, "PEXPIREAT {t}k 1900000000000", 1);
+            settle(&[us, eu, asia], 2);
+            on(eu, add, "eu", 5);
+            on(us, take, "done", 10);
+            if is_sent_first {
+                Link::new(us, eu, 11).flow(11);
+            }
+            // The floor rises above all that the other regions have seen.
+            run(us, "DEL {t}other", 12);
+            forget_early(us, 13);
+            let ms = heal(regions, order);
+            let served = regions.each_ref().map(|it| [on(it, read, "", ms), run(it, "PEXPIRETIME {t}k", ms)].concat());
+            assert_eq!(served, [["eu", ":1900000000000"]; 3], "{add} {order:?} {is_sent_first}");
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use clock::{Stamp, Time};
 
 use super::{Facts, is_real};
-use crate::{collection::head::Head, knowledge::Source, records::bit};
+use crate::{collection::head::Head, knowledge::Source, progress::Trace, records::bit};
 
 impl Facts<'_> {
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
@@ -31,6 +31,11 @@ impl Facts<'_> {
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.
     pub(crate) fn has_all_until(&self, time: Time) -> bool {
         time <= self.here.arrived(self.slot)
+    }
+
+    /// Returns whether the receiver has forgotten the key early, as an emptied collection.
+    pub(crate) fn was_emptied(&self) -> bool {
+        self.here.traces(self.slot).is_some_and(|traces| traces.has_emptied_by(Trace::of_key(self.key), [u64::MAX; 2]))
     }
 
     /// Returns the time after which a third region may still bring what is missing; the greatest if none is waited for.
