@@ -167,8 +167,8 @@ shows! {
     serving_slots_after_giving_them_is_detected: ServesWhatItGave Calm 3,
     serving_slots_before_taking_them_is_detected: TargetServesEarly Calm 1,
     serving_slots_in_doubt_is_detected: ServesInDoubt ReplicasAway 1,
-    taking_incomplete_slots_is_detected: TakesParts Calm 5,
-    feeding_slots_again_that_were_taken_is_detected: FeedsWhatItTook Calm 74,
+    taking_incomplete_slots_is_detected: TakesParts Calm 20,
+    feeding_slots_again_that_were_taken_is_detected: FeedsWhatItTook Calm 13,
     withdrawing_slots_that_were_given_is_detected: WithdrawsWhatItGave Calm 1,
     resigning_with_unconfirmed_slots_is_detected: ResignsThoughItTook Calm 25,
     losing_records_in_a_move_is_detected: MoveLosesRecords Calm 1,
@@ -188,7 +188,7 @@ shows! {
     using_reports_from_before_the_end_of_the_lease_is_detected: AnyReportCounts Restless 13,
     using_overtaken_reports_is_detected: OvertakenReportsCount Restless 362,
     promoting_a_restarted_successor_is_detected: SuccessorInAnyRun Restless 135,
-    acknowledging_wait_after_the_lease_is_detected: ConfirmsAfterLease Restless 288,
+    acknowledging_wait_after_the_lease_is_detected: ConfirmsAfterLease Restless 439,
 }
 
 fn shows(broken: Broken, weather: Weather, likely: u64) {

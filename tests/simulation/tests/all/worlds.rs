@@ -147,7 +147,7 @@ fn bystanders_detects_doubt_of_a_whole_slot() {
 #[test]
 fn streams_detects_a_write_that_ends_what_was_evicted() {
     // These worlds are calm, have streams, and evict only what all regions have.
-    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 60);
+    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 2);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn regions_keep_their_promises_with_patterns() {
 
 #[test]
 fn patterns_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "patterns", WorldOptions::with_patterns, 8);
+    shows(Broken::LosesRecords, "patterns", WorldOptions::with_patterns, 36);
 }
 
 #[test]
@@ -221,8 +221,8 @@ fn regions_keep_their_promises_with_homes() {
 #[test]
 fn homes_detects_each_broken_rule() {
     shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 16);
-    shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 32);
-    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 2);
+    shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 93);
+    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 1);
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 6);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
 }
 
 #[test]
@@ -333,8 +333,8 @@ macro_rules! shows {
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
     monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 3,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 3,
-    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 7,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 1,
+    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 2,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
     equality_detects_lost_records: LosesRecords to "equality" false 1,
@@ -353,17 +353,17 @@ shows! {
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
     winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
-    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 1,
+    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 8,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 12,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 20,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 34,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
-    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 195,
+    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 30,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
-    bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
+    bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 3,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 17,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 1,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
     flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
@@ -372,7 +372,7 @@ shows! {
     sessions_detects_lost_expiries: LosesExpiries to "sessions" false 1,
     fills_detects_a_fill_without_a_token: FillsWithoutToken to "fills" false 2,
     reach_detects_nodes_without_rules: IgnoresReach to "reach" false 2,
-    refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 10,
+    refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 1,
 }
 
 fn shows(broken: Broken, only: &'static str, options: impl Fn(u64) -> WorldOptions, likely: u64) {
