@@ -74,6 +74,11 @@ impl Trace {
         self.emptied().of_member(&[shape])
     }
 
+    /// Returns the trace which says that this key had an expiry when it was emptied.
+    pub(crate) fn of_expiry(self) -> Self {
+        self.emptied().of_member(&[])
+    }
+
     /// Returns the trace of a region's write to this key. It `is_confirmed` if only regions that are away may lack it.
     pub(crate) fn by(self, region: RegionId, is_confirmed: bool) -> Self {
         let id = region.number() | (CONFIRMED * u8::from(is_confirmed));

@@ -42,9 +42,21 @@ impl Stripe {
         }
         let mut traces = self.traces_by(entry, key.emptied(), is_confirmed);
         traces.push(key.of_shape(shape as u8));
+        traces.extend(head.expiry.map(|_| key.of_expiry()));
         stored.view().visit_names(|name| traces.push(key.of_member(name)));
         let settled = ends.into_iter().fold(head.gone.time, Time::max).min(self.settings.frontier());
         Some(Emptied { traces, settled, lost: head.dropped })
+    }
+
+    /// Returns whether an absent key was emptied with an expiry, which other regions may still have.
+    ///
+    /// Agreement: a client fills the key again. Some regions would take the expiry for ended, and those whose pieces
+    /// cross the creation would not. So the write begins a remainder, which ends no expiry.
+    pub(super) fn has_forgotten_expiry(&self, slot: Slot, key: &[u8]) -> bool {
+        self.knowledge.traces(slot).is_some_and(|traces| {
+            let key = Trace::of_key(key);
+            traces.has_emptied_by(key, [u64::MAX; 2]) && traces.has(key.of_expiry())
+        })
     }
 
     /// Notes what an emptied collection with these latest `writes` has ended without a trace.

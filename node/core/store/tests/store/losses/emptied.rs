@@ -153,9 +153,9 @@ fn no_job_is_lost_although_far_more_queues_run_empty_than_fit_into_the_budget() 
 }
 
 #[test]
-fn expiry_stays_in_all_regions_whenever_the_emptied_collection_is_forgotten() {
+fn regions_agree_on_the_expiry_whenever_the_emptied_collection_is_forgotten() {
     for ([add, take, read], order) in TYPES.into_iter().flat_map(|kind| orders().map(move |order| (kind, order))) {
-        for is_sent_first in [false, true] {
+        for (is_sent_first, is_filled_again) in [(false, false), (true, false), (false, true), (true, true)] {
             let regions @ [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
             on(us, add, "done", 1);
             run(us, "PEXPIREAT {t}k 1900000000000", 1);
@@ -168,9 +168,17 @@ fn expiry_stays_in_all_regions_whenever_the_emptied_collection_is_forgotten() {
             // The floor rises above all that the other regions have seen.
             run(us, "DEL {t}other", 12);
             forget_early(us, 13);
+            if is_filled_again {
+                on(us, add, "us", 20);
+            }
             let ms = heal(regions, order);
             let served = regions.each_ref().map(|it| [on(it, read, "", ms), run(it, "PEXPIRETIME {t}k", ms)].concat());
-            assert_eq!(served, [["eu", ":1900000000000"]; 3], "{add} {order:?} {is_sent_first}");
+            assert!(served.iter().all(|reply| *reply == served[0]), "{served:?} {add} {order:?} {is_sent_first}");
+            if is_filled_again {
+                assert!(served[0].contains(&"us".to_owned()), "{served:?} {add} {order:?} {is_sent_first}");
+            } else {
+                assert_eq!(served[0], ["eu", ":1900000000000"], "{add} {order:?} {is_sent_first}");
+            }
         }
     }
 }
