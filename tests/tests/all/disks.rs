@@ -51,14 +51,14 @@ fn region_that_grew_on_slow_disks_survives_the_loss_of_its_first_node() {
             newcomers.push(node);
         }
         // During this change both sets of voters must agree: the first node alone, and all three nodes.
-        until_logged(lab, "the change of the voters is not finished")?;
+        until_logged(lab, "first.", "the change of the voters is not finished")?;
         for node in &mut newcomers {
             node.kill()?;
             set_disk_delay(lab, node, "0s")?;
             node.restart()?;
             until_follows(node)?;
         }
-        until_logged(lab, "voters=3")?;
+        until_logged(lab, "first.", "voters=3")?;
         let killed = Instant::now();
         first.kill()?;
         until_written(&newcomers)?;
@@ -89,7 +89,7 @@ fn node_that_lost_its_votes_joins_as_a_new_voter() {
             members.len() == before.len() && members.iter().any(is_new)
         })?;
         until_written(&region.nodes)?;
-        until_logged(lab, "voters=3")?;
+        until_logged(lab, ".restarted.", "voters=3")?;
         // Two of three voters decide, and the new one is among them.
         lab.regions[0].nodes[2].kill()?;
         until_written(&lab.regions[0].nodes[..2])
@@ -102,12 +102,13 @@ fn until_written(nodes: &[Node]) -> Result<()> {
     until("a write is accepted", || Ok(Some(client.run::<()>("key", redis::cmd("SET").arg("key").arg("after"))?)))
 }
 
-/// Waits until a process of the lab has logged this text.
-fn until_logged(lab: &Lab, text: &str) -> Result<()> {
+/// Waits until a log has this text. Only those count whose name has this part, since the lab's region logs the same.
+fn until_logged(lab: &Lab, name: &str, text: &str) -> Result<()> {
     until(&format!("a log has {text:?}"), || {
         for file in fs::read_dir(lab.dir.path())? {
             let path = file?.path();
             if path.extension().is_some_and(|extension| extension == "log")
+                && path.file_name().is_some_and(|file| file.to_string_lossy().contains(name))
                 && String::from_utf8_lossy(&fs::read(&path)?).contains(text)
             {
                 return Ok(Some(()));
