@@ -102,7 +102,7 @@ fn until_written(nodes: &[Node]) -> Result<()> {
     until("a write is accepted", || Ok(Some(client.run::<()>("key", redis::cmd("SET").arg("key").arg("after"))?)))
 }
 
-/// Waits until a log has this text. Only those count whose name has this part, since the lab's region logs the same.
+/// Waits until a log with `name` in its file name has this text. The lab's own region logs the same lines.
 fn until_logged(lab: &Lab, name: &str, text: &str) -> Result<()> {
     until(&format!("a log has {text:?}"), || {
         for file in fs::read_dir(lab.dir.path())? {

@@ -40,7 +40,7 @@ impl Knowledge {
         self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
     }
 
-    /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection whose shape has this number.
+    /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection of this shape.
     pub(crate) fn floor_of_member(&self, slot: Slot, (key, shape): (&[u8], u8), has_had: bool, floor: Stamp) -> Stamp {
         if self.traces(slot).is_some_and(|traces| traces.is_only_emptied(Trace::of_key(key), [u64::MAX; 2], shape)) {
             return self.floor_parts(slot).untraced().of_key(self.list(slot), key).part_of(floor, has_had);

@@ -50,8 +50,8 @@ impl Stripe {
 
     /// Returns whether an absent key was emptied with an expiry, which other regions may still have.
     ///
-    /// Agreement: a client fills the key again. Some regions would take the expiry for ended, and those whose pieces
-    /// cross the creation would not. So the write begins a remainder, which ends no expiry.
+    /// Agreement: a client fills the key again. That ends the expiry in another region, while a piece from there
+    /// brings the expiry back here. So the write begins a remainder, which ends no expiry.
     pub(super) fn has_forgotten_expiry(&self, slot: Slot, key: &[u8]) -> bool {
         self.knowledge.traces(slot).is_some_and(|traces| {
             let key = Trace::of_key(key);

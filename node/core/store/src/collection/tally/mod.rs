@@ -353,8 +353,8 @@ impl<'a> Tally<'a> {
             return None;
         }
         if self.ending.is_some_and(|ending| ending.life.time > dropped) && self.terms().next().is_none() {
-            // The expiry was left for increments that had not arrived when the field was removed. One whose terms were
-            // only dropped here still counts in other regions.
+            // The expiry was left for increments that had not arrived when the field was removed. If the terms were
+            // only dropped here, it still counts in other regions.
             self.ending = Some(Ending { life: stamp, stamp, expiry: None, has_lapsed: false });
         }
         self.share_of(stamp, dropped)?.add(shape, amount, stamp, settled)?;

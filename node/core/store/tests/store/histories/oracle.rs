@@ -200,7 +200,7 @@ impl Faults<'_> {
         self.plot.exists && is_collection && !self.has(Deed::Delete) && !self.has(Deed::Drain)
     }
 
-    /// Returns whether a region may have had to forget early that the key itself was deleted or dropped, or its expiry.
+    /// Returns whether a region may have had to forget early that the key was deleted, dropped, or emptied with an expiry.
     fn is_key_in_doubt(&self) -> bool {
         let may_be_empty = !self.plot.exists && self.has(Deed::Remove) && self.has(Deed::Expire);
         // Only a region that has the members can say which ones it has removed.
