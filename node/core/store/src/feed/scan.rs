@@ -27,7 +27,7 @@
 
 use std::{cell::LazyCell, collections::BTreeSet};
 
-use clock::{Incarnation, Origin, Stamp, Time};
+use clock::{Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{
@@ -38,7 +38,7 @@ use super::{
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
-    progress::{Known, Seen, SeenTable, Traces, Untraced},
+    progress::{Known, Seen, SeenTable, Traces, Untraced, is_real},
     records::{Address, Kind, Sabotage, bit},
     stripe::{ScanPosition, Stretch, Stripe},
 };
@@ -367,10 +367,6 @@ fn lacks_after(since: &Seen, reached: &Seen, context: &Context<'_>) -> impl Fn(O
         let latest = watermarks.range((region, Time::ZERO)..(region, until)).next_back();
         latest.map_or(seen, |(_, time)| seen.max(*time))
     }
-}
-
-fn is_real(origin: Origin) -> bool {
-    origin.incarnation() != Incarnation::UNBORN
 }
 
 fn tell_traces(

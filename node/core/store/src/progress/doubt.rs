@@ -43,6 +43,11 @@ pub(crate) const fn all_of(region: RegionId) -> Origin {
     Origin::new(region, Incarnation::UNBORN)
 }
 
+/// Returns whether a primary stamps as this origin. Otherwise it stands for a whole region.
+pub(crate) fn is_real(origin: Origin) -> bool {
+    origin.incarnation() != Incarnation::UNBORN
+}
+
 impl Forgotten {
     /// Returns what a node that does not say so may have forgotten: all that it has `seen`, up to its floor.
     pub(crate) fn guess(floor: Stamp, seen: &Seen) -> Self {

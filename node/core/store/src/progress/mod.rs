@@ -20,7 +20,7 @@ pub use self::{
     traces::are_traces,
 };
 pub(super) use self::{
-    doubt::all_of,
+    doubt::{all_of, is_real},
     floor::{FloorParts, Untraced},
     known::Known,
     traces::{Told, Trace, Traces},

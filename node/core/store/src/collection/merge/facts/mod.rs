@@ -6,7 +6,7 @@ mod receiver;
 mod source;
 mod verdicts;
 
-use clock::{Incarnation, Origin, RegionId, Stamp};
+use clock::{RegionId, Stamp};
 use node_protocol::slot::Slot;
 
 pub(crate) use self::verdicts::Verdict;
@@ -53,9 +53,4 @@ impl Facts<'_> {
         let is_only_peer = self.sender.region.is_some_and(|region| self.here.settings.peers() == bit(region));
         is_only_peer.then(|| self.here.origin().region())
     }
-}
-
-/// Returns whether a primary stamps as this origin. Otherwise it stands for a whole region.
-fn is_real(origin: Origin) -> bool {
-    origin.incarnation() != Incarnation::UNBORN
 }

@@ -2,8 +2,13 @@
 
 use clock::{Stamp, Time};
 
-use super::{Facts, is_real};
-use crate::{collection::head::Head, knowledge::Source, progress::Trace, records::bit};
+use super::Facts;
+use crate::{
+    collection::head::Head,
+    knowledge::Source,
+    progress::{Trace, is_real},
+    records::bit,
+};
 
 impl Facts<'_> {
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.

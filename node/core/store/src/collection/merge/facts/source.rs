@@ -2,11 +2,11 @@
 
 use clock::{Origin, RegionId, Stamp, Time};
 
-use super::{Facts, is_real};
+use super::Facts;
 use crate::{
     collection::head::Head,
     knowledge::Source,
-    progress::{Seen, Trace, all_of},
+    progress::{Seen, Trace, all_of, is_real},
     records::bit,
 };
 
