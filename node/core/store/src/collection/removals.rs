@@ -4,7 +4,7 @@ use clock::Stamp;
 
 use super::{
     Stored,
-    head::Head,
+    head::{Head, just_under},
     leaf::{self, Leaf, Member},
     order::Shape,
     piece::{Content, Extent},
@@ -13,6 +13,18 @@ use super::{
 use crate::limits::SHRINKING_BYTES_MIN;
 
 impl Content<'_> {
+    /// Returns whether the piece belongs to a replacement of a key that has ended up to `cleared`.
+    pub(crate) fn replaces(&self, cleared: Stamp) -> bool {
+        let head = &self.head;
+        cleared < head.cleared && head.cleared < head.named && head.cleared == just_under(head.named)
+    }
+
+    /// Returns the size of the members, if the piece has all of its collection.
+    pub(crate) fn bytes_of_all(&self) -> Option<usize> {
+        let is_all = self.head.born == self.head.named && (self.is_small_creation() || self.begins_copy());
+        is_all.then_some(self.leaf.0.len())
+    }
+
     /// Returns the piece without the members that would add to the collection that is `held`; `None` if there are none.
     pub(crate) fn without_additions<'l>(
         &self,

@@ -6,11 +6,12 @@
 
 use super::Intake;
 use crate::{
+    collection::Content,
     knowledge::Source,
     limits::SHRINKING_BYTES_MIN,
     memory::Entry,
     node::Store,
-    records::{Address, Record, Sabotage, State},
+    records::{Address, Kind, Record, Sabotage, State},
     stripe::Stripe,
 };
 
@@ -36,13 +37,29 @@ impl Intake {
     }
 }
 
+/// Returns whether a piece that replaces the value of its key has to wait as a whole; `None` if it replaces none. It is
+/// taken only if it has all members, and makes room.
+///
+/// Readers get the former value until the replacement is complete, here and in the regions that this one relays to.
+#[cold]
+pub(super) fn replacement_waits(stripe: &Stripe, at: Address, key: &[u8], content: &Content<'_>) -> Option<bool> {
+    let held = stripe.find(at, key).map(|handle| Entry::at(&stripe.heap, handle))?;
+    let cleared = stripe.stored(held).map_or(held.stamp(), |stored| stored.head().cleared);
+    let makes_room = |bytes| !content.has_live_member() || bytes_of(stripe, held) >= bytes + SHRINKING_BYTES_MIN;
+    (held.kind() == Kind::Value && content.replaces(cleared)).then(|| !content.bytes_of_all().is_some_and(makes_room))
+}
+
+fn bytes_of(stripe: &Stripe, held: Entry<'_>) -> usize {
+    held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes())
+}
+
 /// Returns whether a record has a new value that makes no room.
 #[cold]
 pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {
     let State::Value { bytes, .. } = record.state else { return false };
     let is_taken = |held: Entry<'_>| {
-        let bytes_held = held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes());
-        !held.is_collection() && held.version() >= record.version() || bytes_held >= bytes.len() + SHRINKING_BYTES_MIN
+        !held.is_collection() && held.version() >= record.version()
+            || bytes_of(stripe, held) >= bytes.len() + SHRINKING_BYTES_MIN
     };
     stripe.prefixes.rule(record.key).shares_values_with(stripe.origin().region())
         && !stripe.find(at, record.key).is_some_and(|held| is_taken(Entry::at(&stripe.heap, held)))

@@ -154,7 +154,12 @@ impl Intake {
         }
         let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
         let (mut leaf, mut removals) = (Vec::new(), None);
-        if !takes_additions {
+        let waits = if takes_additions { None } else { full::replacement_waits(stripe, at, piece.key, content) };
+        if waits == Some(true) {
+            self.pass_over(stripe, at, piece.key);
+            return Ok(Outcome::Stale);
+        }
+        if !takes_additions && waits.is_none() {
             let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
             // An older node does not say whether its floor was early. A scan of a current one then has traces.
             let may_floor_wait = content.ends_only_seen || self.scanning.get(&slot).is_some_and(Option::is_none);
