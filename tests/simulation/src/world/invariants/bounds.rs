@@ -4,8 +4,13 @@
 //! it, whatever the other end does.
 
 use geo_link_core::link::Branch;
+use node_store::{Feed, FeedItem, OwnedItem, Polled};
 
 use super::World;
+use crate::{
+    names::{SLOTS, slot},
+    region::Process,
+};
 
 /// The window of a stream: how many bytes may be in flight before the peer has applied them.
 pub(in crate::world) const WINDOW_BYTES: usize = 4 * 1024;
@@ -26,11 +31,29 @@ impl World {
         // A batch may have a section of each of the two stripes before its body, and each is like two batches.
         let more = if self.options.has_sections { more + 2 * (2 * BATCH_BYTES + more) } else { more };
         let [window, more] = [WINDOW_BYTES, more].map(|bytes| self.options.crowded(bytes));
-        match in_flight.find(|(all, newest)| all - newest >= window || *all > window + BATCH_BYTES + more) {
+        let is_over = |all: usize, more: usize| all > window + BATCH_BYTES + more;
+        let is_too_much = |all| is_over(all, more) && is_over(all, self.largest_slot_bytes());
+        match in_flight.find(|(all, newest)| all - newest >= window || is_too_much(*all)) {
             Some((all, newest)) => {
                 Err(format!("{all} bytes are in flight on one stream, {newest} in its last batches"))
             }
             None => Ok(()),
         }
+    }
+
+    /// Returns what a whole copy of the fullest slot takes. In a long world that can be more than any usual run.
+    fn largest_slot_bytes(&self) -> usize {
+        let processes = self.regions.iter().flat_map(|region| &region.processes);
+        let bytes = |(process, number): (&Process, u32)| {
+            let (store, mut bytes) = (&process.store, 0);
+            let mut feed = Feed::of_snapshot(store, [slot(number)].into_iter().collect());
+            let mut count = |item: &FeedItem<'_>| {
+                bytes += OwnedItem::of(item).bytes();
+                1
+            };
+            while feed.poll(store, process.clock.at(self.now), usize::MAX, &mut count) == Polled::More {}
+            bytes
+        };
+        processes.flat_map(|process| (0..SLOTS).map(move |number| (process, number))).map(bytes).max().unwrap_or(0)
     }
 }
