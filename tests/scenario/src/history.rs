@@ -446,9 +446,9 @@ impl History {
         self.outsiders.contains(&write.region) && self.may_be_lost(write.region, write.called, write.returned)
     }
 
-    /// Returns whether any key may be in doubt: memory is short, and a region knows no traces.
+    /// Returns whether any key may be in doubt: memory is short or a region returns, and a region knows no traces.
     pub fn doubts_whole_slots(&self) -> bool {
-        self.has_older_peer && (self.forgets_early || !self.evicted.is_empty())
+        self.has_older_peer && (self.forgets_early || !self.evicted.is_empty() || !self.outsiders.is_empty())
     }
 
     /// Returns whether a write of a [pattern](crate::key::Pattern) merges with those of all other regions.

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     fields,
-    history::{Action, History, Key, Kind, RegionIndex},
+    history::{Action, History, Key, Kind, Operation, RegionIndex},
     key::Pattern,
     streams,
 };
@@ -91,6 +91,13 @@ impl<'a> Misses<'a> {
     /// Returns whether a region may have evicted a key.
     pub fn may_evict(&self, region: RegionIndex, key: Key) -> bool {
         self.history.evicted.contains(&region) && (self.history.victims != Victims::Expiring || self.of(key).expires)
+    }
+
+    /// Returns whether its own region may have evicted a write before it was sent.
+    pub fn may_be_unsent(&self, write: &Operation) -> bool {
+        self.history.victims != Victims::Settled
+            && self.may_evict(write.region, write.key)
+            && self.is_at_risk(write.called)
     }
 
     /// Returns whether any region may have evicted a key.

@@ -1,6 +1,6 @@
 //! The limits of the store, and what happens at each. Limits that an operator may change are in the configuration.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// Entries that a scan visits while it holds a stripe's lock. Then it releases the lock for others before it continues.
 ///
@@ -172,8 +172,16 @@ pub const KEPT_CREATIONS_SHARES: usize = 4;
 pub const KEPT_RELAYED_SHARES: usize = 2;
 
 /// An evicted collection keeps unsent changes of this size, in bytes. They are copied in one hold of the lock. Policy:
-/// more are dropped, and the other regions lose the older members.
+/// the collection is forgotten early.
 pub const KEPT_CHANGE_BYTES_MAX: usize = 1 << 20;
+
+/// How many overwritten members of a collection leave a trace when it is forgotten early: at least, and at most in one
+/// hold of the lock. Policy: with more it leaves the trace of a delete, and the other regions lose the older members.
+pub(crate) const TRACED_MEMBERS: RangeInclusive<usize> = 4..=16_384;
+
+/// More than the least do so while traces take less than one part in this many of their share. Beyond the share, all
+/// keys would match by chance more often.
+pub(crate) const TRACED_MEMBERS_SHARES: usize = 2;
 
 /// It does so while all hidden collections take less than one part in this many of the budget for tombstones, beside
 /// their entries. Policy: the same.

@@ -5,7 +5,7 @@
 //! - **Nothing comes back.** A batch that is there was added, and the region knew of nothing that has ended it since.
 //! - **A miss needs a reason.** A batch that the region had, or has to have at the end, is there unless a removal, a
 //!   delete, a flush, an expiry or another type may have ended it. A region that may have dropped the key may serve
-//!   only what was written since.
+//!   only what was written since, and may lose its own batches before it has sent them.
 //! - **No gaps.** All of those but a removal end the older batches too. So they excuse nothing beside an older batch.
 //! - **No part of a batch**, unless it may be arriving in steps.
 //! - **Order.** The batches of a list line up by their stamps, and the member `last` has the latest value.
@@ -159,6 +159,9 @@ impl<'a, 'o> Collection<'a, 'o> {
             let any = all.iter().filter(|it| history.forgets_early && it.may_have_written() && is_one(it));
             any.map(|it| it.called).chain(first(is_one)).min()
         };
+        // So does a write that is evicted before it is sent.
+        let is_unsent = |it: &&&Operation| matches!(it.action, Action::Add(..)) && order.misses.may_be_unsent(it);
+        let unsent = all.iter().filter(is_unsent).map(|it| it.called).min();
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));
         let shows = |it: &&Operation| std::ptr::eq(*it, write) || count(it) == Some(members_of(write, value));
         let is_owed = !history.was_in_flight_at_removal(write);
@@ -169,7 +172,10 @@ impl<'a, 'o> Collection<'a, 'o> {
             ends: successors.iter().copied().filter(|it| clears(it) || removes(it) && removes_all(it)).collect(),
             successors,
             removed: first_removal(&removes),
-            last_removed: first_removal(&|other| matches!(other.action, Action::Remove(..))),
+            last_removed: [first_removal(&|other| matches!(other.action, Action::Remove(..))), unsent]
+                .into_iter()
+                .flatten()
+                .min(),
             cleared: later.iter().copied().chain(expiries).filter_map(may_clear_from).min(),
             dropped: first(&|it| {
                 let creates = matches!(it.action, Action::Add(..)) && it.outcome != Outcome::Was(true);
@@ -255,18 +261,16 @@ impl<'a, 'o> Collection<'a, 'o> {
         let is_owed = |shown: &&&Operation| self.has_arrived(shown, reading);
         let Some(shown) = batch.shown.iter().find(is_owed).filter(|_| !is_due(batch.removed)) else { return Ok(()) };
         let mut older = present.iter().map(|(value, _)| self.batches[value].write);
-        // What a region evicts before its first link is up does not cost the other region's older members.
-        let may_be_unsent = |older: &Operation| {
-            history.are_strangers([older.region, batch.write.region], older.called)
-                && self.order.misses.may_evict(batch.write.region, self.key)
-        };
+        if self.order.misses.may_be_unsent(batch.write) {
+            return Ok(());
+        }
         // An end that was forgotten in the absence of a region leaves the writes that this region brings later.
         let is_brought = |older: &Operation| {
             let written = if older.is_done() { older.returned } else { reading.at };
             let is_unknown = |end| history.may_not_know((older.region, written), (batch.write.region, end));
             batch.cleared.is_some_and(is_unknown)
         };
-        let is_older = |it: &&Operation| self.order.is_before(it, batch.write) && !may_be_unsent(it) && !is_brought(it);
+        let is_older = |it: &&Operation| self.order.is_before(it, batch.write) && !is_brought(it);
         if let Some(older) = older.find(is_older) {
             return Err(("there is a gap beside an older batch".to_owned(), vec![older, batch.write, shown]));
         }
@@ -344,6 +348,7 @@ mod tests {
     use crate::{
         history::{Action, Found, Outcome},
         members::Type,
+        misses::Victims,
         oracles::testing::{HERE, HistoryBuilder, MEMBERS, THERE, value},
     };
 
@@ -379,7 +384,7 @@ mod tests {
     #[test]
     fn an_eviction_excuses_a_miss_but_no_rest() {
         let mut scribe = added(Type::Set);
-        scribe.history.evicted = vec![HERE, THERE];
+        (scribe.history.evicted, scribe.history.victims) = (vec![HERE, THERE], Victims::Settled);
         assert_eq!([&[][..], &[3]].map(|end| complaints_at_the_end(&mut scribe, Type::Set, end)), [0, 1]);
         scribe.history.operations[2].outcome = Outcome::Was(false);
         assert_eq!(complaints_at_the_end(&mut scribe, Type::Set, &[3]), 0, "it is a remainder");

@@ -56,8 +56,6 @@ impl<'a, 'o> Bystander<'a, 'o> {
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
             // Such a successor cannot know which keys were deleted, so any of its fills may be an old row.
             || key.is_filled() && history.skips_replicas && history.may_be_lost(region, self.write.called, at)
-            // What a returning region drops in doubt has no trace in the previous protocol.
-            || key.is_filled() && history.has_older_peer && !history.outsiders.is_empty()
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }

@@ -7,10 +7,11 @@ use smallvec::SmallVec;
 
 use super::{
     coding::{Reader, put_number, put_stamp},
-    order::Place,
+    order::{Place, Shape},
 };
 use crate::{
     limits::{COLLECTION_ORIGINS_MAX, CREATION_SPAN},
+    progress::Form,
     records::Expiry,
 };
 
@@ -245,6 +246,19 @@ impl Head {
     /// Returns the stamp of the write that the expiry comes from.
     pub(crate) fn expiry_since(&self) -> Stamp {
         self.kept.filter(|_| self.expiry_stamp == Stamp::ZERO).map_or(self.expiry_stamp, |(stamp, _)| stamp)
+    }
+
+    /// As [`expiry_since`](Self::expiry_since), or the stamp of a later extension of a counter's string.
+    pub(crate) fn expiry_given(&self) -> Stamp {
+        self.expiry_since().max(self.extended)
+    }
+
+    /// Returns what traces are asked about a collection with this head and shape.
+    pub(crate) fn form(&self, shape: Shape) -> Form {
+        // A stamp is up to half a second ahead of the clock by which the expiry was set.
+        let seconds =
+            |end: Expiry| end.unix_ms().saturating_add(900).saturating_sub(self.expiry_given().time.unix_ms()) / 1_000;
+        Form { shape: shape as u8, lifetime: self.expiry.map(seconds) }
     }
 
     /// Takes a change of the expiry.

@@ -37,6 +37,7 @@
 //! piece     what a feed sends
 //! merge     what the receiver makes of it
 //! remainder writes to a collection that was dropped here
+//! unsent    changes that no other region may have
 //! staged    a copy that readers get at once
 //! removals  what a full node takes of a piece
 //! older     what a node before 0.4.0 gets of one
@@ -69,6 +70,7 @@ mod tally;
 mod tests;
 mod tree;
 mod trim;
+mod unsent;
 mod view;
 
 use std::{borrow::Cow, time::Duration};
@@ -90,8 +92,8 @@ pub(crate) use self::{
     merge::{Facts, Merged},
     order::Place,
     piece::{Content, Cut, Wanted},
-    remainder::{Room, Unsent},
     staged::{Fit, Staged},
+    unsent::{Room, Unsent},
 };
 pub use self::{
     edit::Edit,
@@ -430,15 +432,15 @@ impl<'a> Stored<'a> {
         self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
     }
 
+    /// Returns whether a write that meets a condition counts toward the value of any member.
+    pub(crate) fn has_term(&self, condition: impl Fn(Stamp) -> bool) -> bool {
+        self.view().has_change(Time::ZERO, |member| Tally::of(Some(member)).terms().any(&condition))
+    }
+
     /// Returns whether the origin `own` [has just written](Head::has_just_written) any member.
     pub(crate) fn has_just_written(&self, own: Origin, now: Time) -> bool {
         let (head, since) = (self.head(), now.before(CREATION_SPAN));
         head.is_lacking() && self.view().has_change(since, |member| head.has_just_written(member, own, now))
-    }
-
-    /// See [`Collection::is_needed_elsewhere`]. An eviction keeps all changes of a small collection.
-    pub(crate) fn is_needed_elsewhere(&self, settled: impl FnOnce() -> Time) -> bool {
-        self.large.is_some_and(|large| large.is_needed_elsewhere(settled()))
     }
 
     /// Returns the last stamp of increments of a counter that a reset may take although they came after it.

@@ -166,6 +166,11 @@ impl<'a> Content<'a> {
         Self { head: Head { expiry_stamp, extended, expiry, kept, ..ended.head }, ends_only_seen: false, ..ended }
     }
 
+    /// As [`of_emptied`](Self::of_emptied), for a source that has also dropped live members.
+    pub(crate) fn of_dropped(shape: Shape, top: Stamp, gone: Stamp) -> Self {
+        Self { extent: Extent::Unsure, ends_only_seen: false, ..Self::of_ended(shape, top, gone) }
+    }
+
     /// Returns whether this is the copy [of an emptied collection](Self::of_emptied).
     pub(super) fn is_emptied(&self) -> bool {
         self.is_whole() && !self.has_source() && !self.ends_only_seen

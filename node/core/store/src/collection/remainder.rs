@@ -16,7 +16,7 @@
 
 use std::iter::successors;
 
-use clock::{Origin, RegionId, Stamp, Time};
+use clock::{Origin, Stamp, Time};
 
 use super::{
     Collection,
@@ -26,64 +26,11 @@ use super::{
     order::Place,
     piece::{Content, Extent},
     tally::Tally,
+    unsent::Unsent,
 };
 use crate::limits::{CREATION_SPAN, SHARE_OVERLAPS_MAX};
 
-/// The writes that no other region may have: those of this region after a time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Unsent {
-    pub(crate) region: RegionId,
-    pub(crate) after: Time,
-}
-
-/// How many bytes the unsent changes of an evicted collection may take beside its entry.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
-    /// For one that [has an older part](Head::has_older_part) in other regions.
-    pub(crate) of_older: usize,
-    /// The same, if only other regions have changed it. This node may have to relay their changes.
-    pub(crate) of_relayed: usize,
-    /// For a new or replaced one; `None` if not even its entry keeps any. Another region has rarely more of it.
-    pub(crate) of_new: Option<usize>,
-}
-
 impl Collection {
-    /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
-    /// `settled`, which is zero until a node that has started hears from all of them.
-    ///
-    /// The later changes stay if there is room. A region that misses one of them could not serve its own copy any more.
-    ///
-    /// Returns the stamp up to which this forgets removals, if it does.
-    pub(crate) fn evict(&mut self, unsent @ Unsent { after: settled, .. }: Unsent, room: Room) -> Option<Stamp> {
-        let room = match (self.head.has_older_part(settled), self.head.has_unsent(unsent)) {
-            (true, true) => Some(room.of_older),
-            (true, false) => Some(room.of_relayed),
-            (false, true) => room.of_new,
-            (false, false) => room.of_new.map(|_| 0),
-        };
-        let (head, settled) = (&mut self.head, settled.max(Time::ZERO.next()));
-        // A write stays: `lost` ends at the last dropped write, not at the frontier. A node that is behind `lost` hides
-        // its collection, and a new primary may be behind the frontier although it has all members.
-        let missing = [head.gone.time, head.dropped, head.missing()];
-        let lost = missing.into_iter().fold(self.members.latest_until(settled), Time::max).min(settled);
-        let removed = self.members.removed();
-        if !room.is_some_and(|bytes| self.members.keep_changes(settled, bytes)) {
-            self.drop_members();
-            return None;
-        }
-        head.lacks.0.retain(|lacked| lacked.time > settled);
-        (head.lost, head.dropped, head.copied) = (head.lost.max(lost).max(head.cleared.time.next()), Time::ZERO, None);
-        // Finality: a region that returns, or starts from a snapshot, may still hold the removed members.
-        let gone = (self.members.removed() < removed).then(|| Stamp::last_at(lost))?;
-        head.gone = head.gone.max(gone);
-        Some(gone)
-    }
-
-    /// Returns whether an [eviction](Self::evict) needs room beside the entry, or else other regions lose their older part.
-    pub(super) fn is_needed_elsewhere(&self, settled: Time) -> bool {
-        self.head.has_older_part(settled) && self.members.changed_after(settled, 0).is_none()
-    }
-
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
     pub(super) fn begin_remainder(&mut self, stamp: Stamp) {
         self.drop_until(self.head.missing());
@@ -127,9 +74,9 @@ impl Collection {
     /// Returns whether a remainder of this time would leave out an unsent write.
     ///
     /// A write stays: every region that misses the dropped write would have to drop all older members.
-    pub(crate) fn would_drop(&self, Unsent { region, after }: Unsent, time: Time) -> bool {
+    pub(crate) fn would_drop(&self, unsent @ Unsent { after, .. }: Unsent, time: Time) -> bool {
         let Some(time) = self.parting(time).filter(|time| *time > after) else { return false };
-        let is_dropped = |write: Stamp| write.origin.region() == region && after < write.time && write.time <= time;
+        let is_dropped = |write: Stamp| unsent.has(write) && write.time <= time;
         self.members.view().has_change(after, |member| member.has_write(is_dropped))
     }
 
@@ -324,20 +271,6 @@ impl Collection {
 }
 
 impl Head {
-    /// Returns whether other regions are likely to hold a part. They have seen the changes up to `settled`.
-    pub(crate) fn has_older_part(&self, settled: Time) -> bool {
-        let was_remainder = self.is_lacking() && self.lost > self.cleared.time.next();
-        let is_shared =
-            self.born.time <= settled || self.dropped > Time::ZERO || was_remainder || self.latest.0.len() > 1;
-        let is_foreign = |write: Stamp| write > self.cleared && write.origin.region() != self.top.origin.region();
-        self.cleared.time <= settled && (is_shared || settled == Time::ZERO) || self.latest.iter().any(is_foreign)
-    }
-
-    /// Returns whether one of the writes may be unsent.
-    pub(crate) fn has_unsent(&self, Unsent { region, after }: Unsent) -> bool {
-        self.latest.iter().any(|write| write.origin.region() == region && write.time > after)
-    }
-
     /// Returns whether something is missing here, whether readers are served or not.
     pub(crate) fn is_partial(&self) -> bool {
         self.dropped > Time::ZERO || self.is_lacking()

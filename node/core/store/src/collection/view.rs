@@ -267,11 +267,6 @@ impl<'a> View<'a> {
         self.visit_range(&Place::default(), None, |it| it.value.into_iter().for_each(|value| visit(&it.name, value)));
     }
 
-    /// Visits the names of all members, with the removed ones.
-    pub(crate) fn visit_names(&self, mut visit: impl FnMut(&[u8])) {
-        self.visit_range(&Place::default(), None, |member| visit(&member.name));
-    }
-
     /// Visits the members from one place to another, or to the end, with the removed ones.
     pub(super) fn visit_range(&self, from: &Place, to: Option<&Place>, mut visit: impl FnMut(Member<'_>)) {
         self.changes(from, (Time::ZERO, 0), |members| {

@@ -104,7 +104,9 @@ impl Context<'_> {
         if third == 0 || !stripe.has_traced_evictions() || !stripe.knowledge.has_forgotten_early(slot) {
             return 0;
         }
-        let (forgotten, has) = (stripe.knowledge.forgotten(slot).latest, self.with_report(slot, since.clone()));
+        // The birth of a successor does not show that the last writes of its predecessor have arrived.
+        let has = self.with_report(slot, since.clone()).with(|of, time| (time > self.matrix.birth(of)).then_some(time));
+        let forgotten = stripe.knowledge.forgotten(slot).latest;
         let gaps =
             forgotten.iter().filter(|&(of, time)| of != all_of(of.region()) && time > latest_of(&has, of.region()));
         regions_of(gaps.map(|(origin, _)| origin)) & third

@@ -203,8 +203,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     #[inline(always)]
     fn needs_slot(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
         let Some(stored) = self.has_third.then(|| self.stripe.stored(entry)).flatten() else { return false };
-        let traces = self.stripe.knowledge.traces(slot);
-        traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp))
+        let (traces, settings) = (self.stripe.knowledge.traces(slot), &self.stripe.settings);
+        let confirmed = || settings.confirmed().max(settings.frontier());
+        traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp, confirmed()))
             || stored.is_resent() && self.would_divide(slot, entry.key(), &stored.head(), stamp)
             || self.context.relay.gaps_in(self.stripe, slot, entry, |it| it.time > self.seen.at(slot, it.origin)) != 0
     }
@@ -370,13 +371,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 }
 
-/// Returns whether a stamp begins or resends the remainder of a key that has a trace.
+/// Returns whether a stamp begins or resends the remainder of a key that has a trace, or resends a collection whose
+/// floor is not `confirmed`.
 ///
-/// A write stays: the trace says which region wrote what was forgotten. Without it, a consumer that is behind any region
-/// would doubt its members.
+/// A write stays: the traces say what was forgotten, and which region wrote it. Without them, a consumer that is behind
+/// any region would doubt its members.
 #[cold]
-fn needs_traces(traces: &Traces, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+fn needs_traces(traces: &Traces, key: &[u8], head: &Head, stamp: Stamp, confirmed: Time) -> bool {
     head.is_partial() && stamp <= head.born.max(head.resent) && traces.has_key(Trace::of_key(key), u64::MAX)
+        || stamp == head.resent && head.gone.time > confirmed
 }
 
 /// Returns whether two items name writes of one origin to one address, in this order.

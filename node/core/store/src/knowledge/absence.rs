@@ -60,7 +60,7 @@ impl Knowledge {
         self.settings.raise_absent_since(*listed_since);
         let Some(list) = list else { return self.floor_mut(slot).note_untraced(untraced.stamp) };
         self.floor_mut(slot).note_untraced(untraced.unlisted);
-        self.extend_list(slot, untraced.stamp, |held| _ = held.join(list));
+        self.extend_list(slot, untraced.stamp, |held| _ = held.join(list, u64::MAX));
     }
 
     /// Gives up all lists once no region is left that could use them. Returns whether it has.
@@ -81,10 +81,12 @@ impl Knowledge {
         }
     }
 
-    /// Returns when the region that was removed last was last heard. A node that has never had a frontier does not know,
-    /// and takes its own start.
+    /// Returns when the region that was removed last was last heard. A node that had no frontier then does not know,
+    /// and takes its own start, or its first frontier.
     pub(crate) fn absence_start(&self) -> Time {
-        Some(self.settings.absent_since()).filter(|since| *since > Time::ZERO).unwrap_or(self.birth)
+        Some(self.settings.absent_since())
+            .filter(|since| *since > Time::ZERO)
+            .unwrap_or_else(|| self.birth.max(self.settings.first_frontier()))
     }
 
     /// Returns whether a removed region may be expected back.

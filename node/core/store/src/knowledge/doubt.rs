@@ -59,13 +59,11 @@ impl Knowledge {
         matrix: &Matrix,
     ) -> [Seen; 2] {
         let (mut seen, own) = (self.seen_in_full(slot, matrix), self.origin());
-        let own_region = all_of(own.region());
+        let (own_region, gap) = (all_of(own.region()), self.own_gap(slot, source, its_seen, matrix));
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
-        } else if let Some(gap) =
-            self.own_gap(slot, source, its_seen, matrix).filter(|_| seen.at(own_region) < self.hlc.last())
-        {
+        } else if let Some(gap) = gap.filter(|_| !self.is_welcoming() && seen.at(own_region) < self.hlc.last()) {
             seen = seen.with(|origin, time| Some(if origin == own_region { gap } else { time }));
         }
         for (origin, time) in
@@ -73,8 +71,9 @@ impl Knowledge {
         {
             seen.advance(origin, time);
         }
-        // Another region may return what it has inherited from this one.
-        seen.advance(own_region, self.forgotten.of(slot).listed(own_region).unwrap_or_default());
+        // Another region may return what it has inherited from this one. That does not close a gap.
+        let forgotten_here = self.forgotten.of(slot).listed(own_region).unwrap_or_default();
+        seen.advance(own_region, forgotten_here.min(gap.unwrap_or(Time::MAX)));
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
         let mut for_own = seen.clone();
         for (origin, _) in forgotten.latest.iter() {
@@ -100,7 +99,7 @@ impl Knowledge {
         let closed = seen.base().max(heard.before(matrix.forgetting().after));
         let former = here.iter().filter(|&(of, time)| of.region() == own.region() && of != own && time > here.base());
         let behind = former.filter(|&(of, time)| time.max(closed) < seen.at(of));
-        behind.map(|(_, time)| time).min().filter(|_| source == Source::Region && !self.is_welcoming())
+        behind.map(|(_, time)| time).min().filter(|_| source == Source::Region)
     }
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.

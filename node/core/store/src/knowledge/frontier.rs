@@ -123,6 +123,11 @@ impl Knowledge {
         self.coverage.of_givers[self.slots.index(slot)] = frontier;
     }
 
+    /// Returns whether the frontier has passed the latest change of any primary, and so speaks for all present ones.
+    pub(crate) fn has_frontier_of_all(&self) -> bool {
+        self.settings.frontier() > self.coverage.unsent.1
+    }
+
     /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
     /// their next watermark.
     pub(crate) fn note_unsent(&mut self, above: Time) {

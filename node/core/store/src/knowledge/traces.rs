@@ -7,7 +7,7 @@ use node_protocol::slot::Slot;
 
 use super::Knowledge;
 use crate::{
-    progress::{Told, Trace, Traces, Untraced},
+    progress::{Form, Told, Trace, Traces, Untraced},
     records::{Sabotage, bit},
 };
 
@@ -40,9 +40,9 @@ impl Knowledge {
         self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
     }
 
-    /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection of this shape.
-    pub(crate) fn floor_of_member(&self, slot: Slot, (key, shape): (&[u8], u8), has_had: bool, floor: Stamp) -> Stamp {
-        if self.traces(slot).is_some_and(|traces| traces.is_only_emptied(Trace::of_key(key), [u64::MAX; 2], shape)) {
+    /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection of this form.
+    pub(crate) fn floor_of_member(&self, slot: Slot, (key, form): (&[u8], Form), has_had: bool, floor: Stamp) -> Stamp {
+        if self.traces(slot).is_some_and(|traces| traces.is_only_changed(Trace::of_key(key), [u64::MAX; 2], form)) {
             return self.floor_parts(slot).untraced().of_key(self.list(slot), key).part_of(floor, has_had);
         }
         self.floor_of(slot, key, has_had, floor)
@@ -74,7 +74,8 @@ impl Knowledge {
             return untraced;
         };
         // An emptied collection has lost nothing, so it need not be hidden when other members arrive.
-        let lost = if traces.has_end_by(key, [writers; 2]) { floor.lost() } else { untraced.lost };
+        let lost =
+            if traces.has_end_by(key, [writers; 2]) || traces.has_loss(key) { floor.lost() } else { untraced.lost };
         let Untraced { stamp, early, .. } = floor.untraced();
         Untraced { stamp: stamp.max(Stamp::last_at(until)), early: early.max(until), lost, ..all }
     }
@@ -92,8 +93,12 @@ impl Knowledge {
         self.shrink_traces();
     }
 
-    /// Takes over the traces of another node, and its list if this node `is_copy`. Returns whether any trace was new.
-    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told, is_copy: bool) -> bool {
+    /// Takes over the traces of another node, and its list if this node `is_copy`. Otherwise only the traces of the
+    /// regions count of which writes are `missed` here, with one bit for each id. Returns whether any trace was new.
+    ///
+    /// A write stays: a relay evicts the changes of two regions, and forgets that. If both took over its traces, each
+    /// would take the key for deleted by the other.
+    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told, is_copy: bool, missed: u64) -> bool {
         if is_copy {
             self.inherit_list(slot, told);
         } else {
@@ -103,7 +108,7 @@ impl Knowledge {
         if told.traces.is_empty() {
             return false;
         }
-        let is_new = self.change_traces(slot, |held| held.join(&told.traces));
+        let is_new = self.change_traces(slot, |held| held.join(&told.traces, if is_copy { u64::MAX } else { missed }));
         self.shrink_traces();
         is_new
     }

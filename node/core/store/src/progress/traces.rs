@@ -15,8 +15,8 @@
 //! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
 //! those regions: a region that has only evicted a value causes no doubt where the value was written.
 //!
-//! A collection that has only lost its last member leaves its traces under another hash of the key, and one of its shape.
-//! They do not put a collection of that shape in doubt.
+//! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They do
+//! not put a collection of that form in doubt.
 //!
 //! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
 //! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
@@ -41,8 +41,20 @@ const GROWTH: usize = 16;
 const UNKNOWN: u64 = 1;
 /// The bit that is added to the lost bits if there are confirmed traces, and to the id of their writer in the hash.
 const CONFIRMED: u8 = 128;
-/// The number of shapes in which a collection can be emptied. They have the lowest numbers.
-const SHAPES: u8 = 4;
+/// The number of shapes in which a collection can count as only changed. They have the lowest numbers.
+const SHAPES: u8 = 5;
+/// With more lost bits, a lifetime could match by chance, and a shorter expiry would be missed.
+const LIFETIME_LOST_BITS_MAX: u8 = 16;
+
+/// What a collection must share with one that was only changed, so that it keeps its other members.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Form {
+    /// The number of its shape.
+    pub(crate) shape: u8,
+    /// The seconds from the latest change of its expiry until that expiry. A lost change with the same lifetime has only
+    /// extended the key.
+    pub(crate) lifetime: Option<u64>,
+}
 
 /// The hash of a member, or of a key and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,19 +76,29 @@ impl Trace {
         Self { hash: xxh3_64_with_seed(name, self.hash), ..self }
     }
 
-    /// Returns what takes the place of this key in the traces of an emptied collection.
-    pub(crate) fn emptied(self) -> Self {
+    /// Returns what takes the place of this key in the traces of a collection that was only changed.
+    pub(crate) fn changed(self) -> Self {
         Self { hash: xxh3_64_with_seed(&[0], !self.hash), ..self }
     }
 
-    /// Returns the trace which says that this key was emptied in a shape with this number.
+    /// Returns the trace which says that this key was changed in a shape with this number.
     pub(crate) fn of_shape(self, shape: u8) -> Self {
-        self.emptied().of_member(&[shape])
+        self.changed().of_member(&[shape])
     }
 
-    /// Returns the trace which says that this key had an expiry when it was emptied.
+    /// Returns the trace which says that more than removals was forgotten with this key: live members, or an expiry.
+    pub(crate) fn of_loss(self) -> Self {
+        self.changed().of_member(&[])
+    }
+
+    /// Returns the trace which says that a change of this key's expiry was forgotten.
     pub(crate) fn of_expiry(self) -> Self {
-        self.emptied().of_member(&[])
+        self.changed().of_member(&[u8::MAX])
+    }
+
+    /// Returns the trace of the [lifetime](Form::lifetime) that this change has given.
+    pub(crate) fn of_lifetime(self, seconds: u64) -> Self {
+        self.changed().of_member(&seconds.to_be_bytes())
     }
 
     /// Returns the trace of a region's write to this key. It `is_confirmed` if only regions that are away may lack it.
@@ -136,23 +158,38 @@ impl Traces {
 
     /// As [`has_key`](Self::has_key), with the regions that count for unconfirmed traces, and for confirmed ones.
     pub(crate) fn has_key_by(&self, key: Trace, regions: [u64; 2]) -> bool {
-        self.has_end_by(key, regions) || self.has_emptied_by(key, regions)
+        self.has_end_by(key, regions) || self.has_change_by(key, regions)
     }
 
-    /// As [`has_key_by`](Self::has_key_by), only for the traces of emptied collections.
-    pub(crate) fn has_emptied_by(&self, key: Trace, regions: [u64; 2]) -> bool {
-        self.may_have_members() && self.has_write_by(key.emptied(), regions)
+    /// As [`has_key_by`](Self::has_key_by), only for the traces of changed collections.
+    pub(crate) fn has_change_by(&self, key: Trace, regions: [u64; 2]) -> bool {
+        self.may_have_members() && self.has_write_by(key.changed(), regions)
     }
 
-    /// As [`has_key_by`](Self::has_key_by), without the traces of emptied collections.
+    /// As [`has_key_by`](Self::has_key_by), without the traces of changed collections.
     pub(crate) fn has_end_by(&self, key: Trace, regions: [u64; 2]) -> bool {
         self.may_have_members() && self.has(key) || self.has_write_by(key, regions)
     }
 
-    /// Returns whether the traces that these regions have left of a key only say that it was emptied in this shape.
-    pub(crate) fn is_only_emptied(&self, key: Trace, regions: [u64; 2], shape: u8) -> bool {
+    /// Returns whether the traces that these regions have left of a key only say that it was changed in this form.
+    pub(crate) fn is_only_changed(&self, key: Trace, regions: [u64; 2], Form { shape, lifetime }: Form) -> bool {
         let is_only_shape = || (0..SHAPES).all(|other| self.has(key.of_shape(other)) == (other == shape));
-        self.may_have_members() && shape < SHAPES && is_only_shape() && !self.has_end_by(key, regions)
+        self.may_have_members()
+            && shape < SHAPES
+            && is_only_shape()
+            && self.allows_lifetime(key, lifetime)
+            && !self.has_end_by(key, regions)
+    }
+
+    /// Returns whether each forgotten change of a key's expiry has given it this lifetime.
+    pub(crate) fn allows_lifetime(&self, key: Trace, lifetime: Option<u64>) -> bool {
+        let is_same = |seconds| self.lost_bits <= LIFETIME_LOST_BITS_MAX && self.has(key.of_lifetime(seconds));
+        !self.has(key.of_expiry()) || lifetime.is_some_and(is_same)
+    }
+
+    /// Returns whether a key has the trace [of a loss](Trace::of_loss).
+    pub(crate) fn has_loss(&self, key: Trace) -> bool {
+        self.may_have_members() && self.has(key.of_loss())
     }
 
     fn has_write_by(&self, key: Trace, regions: [u64; 2]) -> bool {
@@ -191,13 +228,13 @@ impl Traces {
         }
     }
 
-    /// Adds the traces of another node. Returns whether any was new.
-    pub(crate) fn join(&mut self, other: &Self) -> bool {
+    /// Adds the traces of another node. Those of keys count only for these `writers`. Returns whether any was new.
+    pub(crate) fn join(&mut self, other: &Self, writers: u64) -> bool {
         let (before, lost_bits) = (self.clone(), self.lost_bits.max(other.lost_bits));
         let mut hashes: Vec<_> = [&before, other].into_iter().flat_map(|it| it.hashes_with(lost_bits)).collect();
         hashes.sort();
         (self.lost_bits, self.latest) = (lost_bits, self.latest.max(other.latest));
-        self.writers = [0, 1].map(|kind| self.writers[kind] | other.writers[kind]);
+        self.writers = [0, 1].map(|kind| self.writers[kind] | other.writers[kind] & (writers | UNKNOWN));
         self.confirmed = self.confirmed.max(other.confirmed);
         self.fill(hashes.into_iter());
         (lost_bits, self.writers) != (before.lost_bits, before.writers)
@@ -427,8 +464,8 @@ mod tests {
             (0..steps).for_each(|_| _ = other.coarsen());
             let told = Told::read(&other.write(FloorParts::NONE.untraced(), &Known::default(), (Time::MAX, Some(&traces)))).unwrap();
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
-            traces.join(&told.traces);
-            prop_assert!(!traces.join(&other));
+            traces.join(&told.traces, u64::MAX);
+            prop_assert!(!traces.join(&other, u64::MAX));
             let has = |&hash| traces.has(Trace { hash, writer: 0, is_confirmed: false });
             prop_assert!(own.iter().chain(&more).all(has));
             prop_assert_eq!(traces.bytes(), traces.pages.iter().map(super::Page::bytes).sum::<usize>());
@@ -461,7 +498,7 @@ mod tests {
         source.add(Trace::of_key(b"other"), Time::MAX);
         source.coarsen();
         let bytes = source.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None));
-        traces.join(&Told::read(&bytes).unwrap().traces);
+        traces.join(&Told::read(&bytes).unwrap().traces, u64::MAX);
         assert_eq!([[u64::MAX, 0], [0, 1 << 2]].map(|regions| traces.has_key_by(key, regions)), [false, true]);
         assert_eq!(traces.confirmed, time);
     }

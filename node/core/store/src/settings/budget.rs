@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use super::{EvictionPolicy, Settings};
 use crate::limits::{
     BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SPARED_BUDGET_SHARES, TRACE_BYTES_MIN,
+    TRACED_MEMBERS, TRACED_MEMBERS_SHARES,
 };
 
 /// The part of one stripe in the totals, in bytes.
@@ -124,6 +125,12 @@ impl Settings {
     pub(crate) fn trace_bytes_max(&self) -> usize {
         let least = TRACE_BYTES_MIN.min(self.max_memory().wrapping_sub(1) / 4);
         self.trace_share().max(least)
+    }
+
+    /// Returns how many live members of one collection may leave a trace now.
+    pub(crate) fn traced_members_max(&self) -> usize {
+        let free = (self.trace_bytes_max() / TRACED_MEMBERS_SHARES).saturating_sub(self.trace_bytes.load(Relaxed));
+        (free / size_of::<u64>()).clamp(*TRACED_MEMBERS.start(), *TRACED_MEMBERS.end())
     }
 
     /// Returns the part of the budget that is reserved neither for tombstones nor for removed members.

@@ -88,6 +88,8 @@ pub struct Settings {
     pub(crate) former_peers: AtomicU64,
     /// The frontier when a region was last removed.
     pub(crate) absent_since: AtomicU64,
+    /// The first frontier that was not zero.
+    first_frontier: AtomicU64,
     /// The time of the latest write that has arrived while memory was full.
     full_until: AtomicU64,
     pub(crate) prefixes_checksum: AtomicU64,
@@ -140,6 +142,7 @@ impl Default for Settings {
             has_known_peers: AtomicBool::new(false),
             former_peers: AtomicU64::new(0),
             absent_since: AtomicU64::new(0),
+            first_frontier: AtomicU64::new(0),
             full_until: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),

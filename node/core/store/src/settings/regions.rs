@@ -56,13 +56,26 @@ impl Settings {
     /// Advances the frontier. It never goes back.
     pub(crate) fn advance_frontier(&self, frontier: Time) {
         let limited = frontier.ntp64().min(self.frontier_limit.load(Relaxed));
+        self.note_frontier(limited);
         self.frontier.fetch_max(limited, Relaxed);
     }
 
     /// Takes over the frontier of the primary that this node follows. It may go back, since another primary has other
     /// information.
     pub fn set_frontier(&self, frontier: Time) {
+        self.note_frontier(frontier.ntp64());
         self.frontier.store(frontier.ntp64(), Relaxed);
+    }
+
+    /// Returns the first frontier that this node has had; zero until then.
+    pub(crate) fn first_frontier(&self) -> Time {
+        Time::from_ntp64(self.first_frontier.load(Relaxed))
+    }
+
+    fn note_frontier(&self, frontier: u64) {
+        if self.first_frontier() == Time::ZERO {
+            self.first_frontier.store(frontier, Relaxed);
+        }
     }
 
     /// Sets how far the replicas of this node have followed. The frontier does not pass this time, so that nothing is

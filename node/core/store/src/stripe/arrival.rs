@@ -32,6 +32,7 @@ impl<'a> Arrival<'a> {
             content,
             floor: stripe.floor(slot),
             gone: held.gone,
+            lifetime: sender.told.and_then(|_| held.form(content.shape).lifetime),
             is_absent,
             has_foreign: has_third && held.latest.iter().any(|it| it.origin.region() != stripe.origin().region()),
             is_overdue: stripe.lacks.is_overdue(slot, key, now),

@@ -138,9 +138,8 @@ impl Stripe {
             None if shape.is_string() => self.begin_string(&mut open, shape),
             None => {}
         }
-        let is_left_out = || self.prefixes.rule(key).leaves_out(self.origin().region());
-        if found.is_none() && (is_left_out() || self.has_forgotten_expiry(at.slot, key)) {
-            // Its marker may be forgotten, or its expiry.
+        if found.is_none() && self.prefixes.rule(key).leaves_out(self.origin().region()) {
+            // Its marker may be forgotten.
             open.collection.head.lost = open.collection.head.gone.time;
         }
         if self.settings.is_sabotaged(Sabotage::IgnoresDrop) {

@@ -55,11 +55,12 @@ impl Stripe {
         let is_victim = |held: Entry<'_>| {
             held.kind() == Kind::Evicted && number_in(held).is_some() && self.is_evictable(held.key())
         };
-        let victim =
-            |slot| Some((slot, Entry::at(&self.heap, self.handles_where(slot, is_victim).pop()?).key().to_vec()));
-        let Some((slot, key)) = self.collections.hidden_slots().find_map(victim) else { return false };
-        let before = self.collections.bytes;
-        self.change_collection(self.address(slot, &key), &key, Collection::drop_members);
+        let victim = |slot| Some((slot, self.handles_where(slot, is_victim).pop()?));
+        let Some((slot, handle)) = self.collections.hidden_slots().find_map(victim) else { return false };
+        let (before, key) = (self.collections.bytes, Entry::at(&self.heap, handle).key().to_vec());
+        if !self.forget_unsent(slot, handle, 0) {
+            self.change_collection(self.address(slot, &key), &key, Collection::drop_members);
+        }
         self.collections.bytes < before
     }
 
@@ -76,7 +77,7 @@ impl Stripe {
     fn is_needed_elsewhere(&self, at: Address, handle: Handle) -> bool {
         let held = Entry::at(&self.heap, handle);
         let shared = self.stored(held).filter(|_| self.sharing(held.key()) == Sharing::Regions);
-        shared.is_some_and(|stored| stored.is_needed_elsewhere(|| self.knowledge.settled(at.slot)))
+        shared.is_some_and(|stored| stored.has_many_changes(|| self.knowledge.settled(at.slot), 0))
     }
 
     /// Drops the value of a key as if the policy had chosen it. Returns whether there was one.

@@ -3,7 +3,7 @@
 use clock::Time;
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::{Stripe, changed::Changed};
 use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
@@ -107,6 +107,9 @@ impl Stripe {
         if held.is_collection() {
             let unsent = (self.sharing(&key) == Sharing::Regions).then(|| self.unsent_in(at.slot));
             let (room, mut gone) = (self.room_for_changes(), None);
+            if self.forget_unsent(at.slot, handle, room.of_older) {
+                return;
+            }
             self.change_collection(at, &key, |collection| match unsent {
                 Some(unsent) => gone = collection.evict(unsent, room),
                 None => collection.drop_members(),
@@ -116,6 +119,22 @@ impl Stripe {
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);
         self.publish();
+    }
+
+    /// Forgets a collection with an older part early, if its unsent changes need more than so many bytes, and traces
+    /// can stand for them. Returns whether it has.
+    ///
+    /// A write stays: a region that only learns of a missing write has to drop all older members.
+    pub(super) fn forget_unsent(&mut self, slot: Slot, handle: Handle, bytes_max: usize) -> bool {
+        let held = Entry::at(&self.heap, handle);
+        let lacks_room = self.stored(held).is_some_and(|stored| {
+            stored.has_many_changes(|| self.knowledge.settled(slot), bytes_max)
+                && stored.head().has_unsent(self.unsent_in(slot))
+        });
+        let Some(changed) = lacks_room.then(|| self.changed(slot, held)).flatten() else { return false };
+        self.forget_with(slot, handle, true, Some(changed));
+        self.publish();
+        true
     }
 
     fn room_for_changes(&self) -> Room {
@@ -145,14 +164,18 @@ impl Stripe {
 
     /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
     pub(crate) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
+        let changed = if early { self.changed(slot, Entry::at(&self.heap, handle)) } else { None };
+        self.forget_with(slot, handle, early, changed);
+    }
+
+    fn forget_with(&mut self, slot: Slot, handle: Handle, early: bool, changed: Option<Changed>) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
         let is_traced =
             early || held.kind() == Kind::Tombstone && !held.is_collection() && self.knowledge.traces_deletes(slot);
         let is_confirmed = stamp.time <= self.settings.confirmed();
-        let emptied = if early { self.emptied(slot, held, is_confirmed) } else { None };
-        let traces = (is_traced && emptied.is_none()).then(|| self.traces_of(held, is_confirmed));
+        let traces = (is_traced && changed.is_none()).then(|| self.traces_of(held, is_confirmed));
         let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
         let listed = self.knowledge.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
@@ -163,15 +186,15 @@ impl Stripe {
         if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
             self.collided = self.collided.max(stamp);
         }
-        match &emptied {
-            Some(emptied) => self.note_emptied(slot, emptied, &writes, listed),
+        match &changed {
+            Some(changed) => self.note_changed(slot, changed, &writes, listed),
             None => self.knowledge.note_lost(slot, lost, early),
         }
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.table_mut(slot).raise_floor(stamp);
-            match emptied.map(|emptied| emptied.traces).or(traces) {
+            match changed.map(|changed| changed.traces).or(traces) {
                 Some(traces) => self.knowledge.add_traces(slot, &traces, stamp),
                 None => self.knowledge.note_settled(slot, stamp, listed),
             }
@@ -184,12 +207,7 @@ impl Stripe {
 
     /// Returns the traces that an entry leaves: one for each of its latest writes.
     pub(super) fn traces_of(&self, entry: Entry<'_>, is_confirmed: bool) -> Vec<Trace> {
-        self.traces_by(entry, Trace::of_key(entry.key()), is_confirmed)
-    }
-
-    /// As [`traces_of`](Self::traces_of), with this hash for its key.
-    pub(super) fn traces_by(&self, entry: Entry<'_>, key: Trace, is_confirmed: bool) -> Vec<Trace> {
-        let mut writes = self.writes_of(entry);
+        let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }

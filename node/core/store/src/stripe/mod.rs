@@ -14,12 +14,13 @@ mod adopt;
 mod apply;
 mod arrival;
 mod census;
+mod changed;
 mod collections;
 mod compact;
 mod compress;
 mod counters;
 mod drains;
-mod emptied;
+
 mod events;
 mod evict;
 mod expire;

@@ -162,7 +162,8 @@ impl Stripe {
                 let is_newcomer = sender
                     .region
                     .is_some_and(|by| [by, region].iter().any(|it| self.knowledge.is_newcomer(at.slot, *it)));
-                if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() {
+                let is_all_new = has_all || !self.knowledge.has_had(at.slot, content.head.named);
+                if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() && is_all_new {
                     head.lost = Time::ZERO;
                 }
                 // Finality: a collection is emptied and created again, and a member region repeats an old batch. A
@@ -351,7 +352,8 @@ impl Stripe {
         let Some((shape, head)) = held.map(|stored| (stored.shape(), stored.head().into_owned())) else { return };
         // A third region may still hold what the source has only evicted.
         if is_lost && self.settings.peers().count_ones() > 1 {
-            self.drop_older(at, key, until, end);
+            // A write stays: under a higher floor, the later writes that the source has evicted would pass for removed.
+            self.drop_older(at, key, until, WholeEnd { floor: end.floor.min(Stamp::last_at(until)), ..end });
             self.ask_for(at.slot, key, head.top, end.now);
         } else {
             let seen = Some(known.as_seen());

@@ -21,12 +21,12 @@ use std::{
 use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Stripe, collections::shape_of};
+use super::Stripe;
 use crate::{
     knowledge::Source,
     memory::{Entry, Handle, Item},
     progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, Kind, Part, Reach, Sabotage},
+    records::{Address, Kind, Part, Reach, Sabotage, bit},
 };
 
 /// The keys that a source has sent.
@@ -84,8 +84,8 @@ struct Judge<'a> {
     /// The regions of which the source has forgotten writes that have not come here, with one bit for each id:
     /// any writes, and those up to its latest confirmed trace.
     unseen: [u64; 2],
-    /// The unsent collections that the source has only [emptied](super::emptied). Their keys count as without a trace.
-    emptied: BTreeSet<Box<[u8]>>,
+    /// The unsent collections that the source has only [changed](super::changed). Their keys count as without a trace.
+    changed: BTreeSet<Box<[u8]>>,
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
     known: &'a Known,
     /// Whether this node mirrors the source: as a replica, the new owner of the slot, or the loader of a snapshot.
@@ -100,7 +100,7 @@ impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
         let is_untraced =
-            |told: &Told| !told.traces.has_key_by(Trace::of_key(key), self.unseen) || self.emptied.contains(key);
+            |told: &Told| !told.traces.has_key_by(Trace::of_key(key), self.unseen) || self.changed.contains(key);
         let (told, doubts) = self.untraced.filter(|(told, _)| is_untraced(told))?;
         Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
     }
@@ -149,7 +149,7 @@ impl Stripe {
             own: doubts_at(&forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
             unseen,
-            emptied: self.emptied_at_source(slot, &whole.kept, end, unseen),
+            changed: self.changed_at_source(slot, &whole.kept, end, unseen),
             known: end.told.map_or(&guessed, |told| &told.known),
             is_copy: source == Source::Original,
             has_local: source != Source::Region,
@@ -160,7 +160,7 @@ impl Stripe {
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
         if let Some(told) = end.told.filter(|_| !end.is_preliminary) {
-            judge.emptied.iter().for_each(|key| self.end_emptied(slot, key, told, end));
+            judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
         if source == Source::Original {
             if self.fills.are_used() {
@@ -183,7 +183,9 @@ impl Stripe {
             // A region that gets the source's records through this node has the same doubt.
             has_changed |= source != Source::Original && self.knowledge.forgotten(slot) != before;
             match end.told {
-                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, judge.is_copy) && !judge.is_copy,
+                Some(told) => {
+                    has_changed |= self.knowledge.inherit_traces(slot, told, judge.is_copy, unseen[0]) && !judge.is_copy
+                }
                 None => self.knowledge.inherit_untraced(slot, &forgotten, floor),
             }
             if floor > self.floor(slot) {
@@ -201,17 +203,17 @@ impl Stripe {
         }
     }
 
-    /// Returns the keys of the collections that the source has emptied and forgotten, by writes of the `unseen` regions.
-    fn emptied_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
+    /// Returns the keys of the collections that the source has only changed and forgotten, by writes of the `unseen` regions.
+    fn changed_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
         let told = end.told.filter(|told| told.traces.may_have_members() && end.source != Source::Original);
         let Some(Told { traces, .. }) = told else { return BTreeSet::new() };
-        let is_emptied = |entry: &Entry<'_>| {
+        let is_changed = |entry: &Entry<'_>| {
             let key = Trace::of_key(entry.key());
-            shape_of(*entry)
-                .is_some_and(|shape| traces.has_key_by(key, unseen) && traces.is_only_emptied(key, unseen, shape as u8))
+            let stored = self.stored(*entry).filter(|_| traces.has_key_by(key, unseen));
+            stored.is_some_and(|stored| traces.is_only_changed(key, unseen, stored.head().form(stored.shape())))
         };
         let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
-        entries.filter(|entry| !kept.contains(entry.key())).filter(is_emptied).map(|entry| entry.key().into()).collect()
+        entries.filter(|entry| !kept.contains(entry.key())).filter(is_changed).map(|entry| entry.key().into()).collect()
     }
 
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
@@ -225,8 +227,8 @@ impl Stripe {
         if is_copy && !told.traces.is_empty() {
             self.settings.note_copied_traces();
         }
-        let is_needed = is_copy || seen.iter().any(has_missed);
-        if is_needed && self.knowledge.inherit_traces(slot, told, is_copy) && !is_copy {
+        let missed = seen.iter().filter(|it| has_missed(*it)).fold(0, |regions, (of, _)| regions | bit(of.region()));
+        if (is_copy || missed != 0) && self.knowledge.inherit_traces(slot, told, is_copy, missed) && !is_copy {
             self.log_reset(slot);
         }
     }
@@ -339,10 +341,20 @@ impl Stripe {
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
             let lost = judge
                 .without_trace(entry.key())
+                .filter(|(told, _)| {
+                    !(judge.changed.contains(entry.key()) && told.traces.has_loss(Trace::of_key(entry.key())))
+                })
                 .map_or(lost, |(told, [_, others])| told.untraced.lost.min(lost).min(others.fills));
             let part = self.known_part(entry, doubt, judge);
-            let doubt = if part == Some(Time::ZERO) { Time::ZERO } else { doubt };
-            let part = part.filter(|until| *until > Time::ZERO);
+            let is_held = |until: &Time| {
+                *until > Time::ZERO
+                    && (lost == Time::ZERO
+                        || self.stored(entry).is_some_and(|it| {
+                            it.has_term(|term| term.time <= judge.limit(entry.key(), term.origin.region()).min(*until))
+                        }))
+            };
+            let doubt = if part.is_some_and(|until| !is_held(&until)) { Time::ZERO } else { doubt };
+            let part = part.filter(is_held);
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.string_in(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };

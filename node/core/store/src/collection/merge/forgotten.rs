@@ -16,14 +16,20 @@ use crate::{
 };
 
 impl Collection {
-    /// Drops the members that a whole copy shows to be removed. If the source cannot send one, notes which are in doubt.
+    /// Drops the members that a whole copy, or else the traces of the source, show to be removed. If it has neither, notes
+    /// which are in doubt.
     pub(super) fn judge_held(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
+        let is_complete = !self.head.is_lacking() && piece.head.lacks.0.is_empty();
         match &piece.extent {
             Extent::Whole { from, to } if piece.shape == self.members.shape => {
                 self.drop_missing(piece, from, to.as_ref(), facts, merged);
             }
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, facts, merged),
+            // Agreement: only a collection that lacks no write can tell the others what it has removed.
+            Extent::Unsure if is_complete && facts.has_traced_all(self.members.shape, piece.head.gone) => {
+                self.drop_missing(piece, &Place::default(), None, facts, merged);
+            }
             Extent::Unsure => merged.doubted = self.doubted_until(piece, before, facts),
             _ => {}
         }
@@ -100,7 +106,8 @@ impl Collection {
         facts.is_copy() && !is_increment() && !has_folded_first
     }
 
-    /// Drops the members in the range of a whole copy that the source has removed and forgotten.
+    /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those are
+    /// the ones with a trace.
     fn drop_missing(
         &mut self,
         piece: &Content<'_>,
@@ -134,7 +141,7 @@ impl Collection {
                 return;
             }
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
-            if is_unfolded || piece.is_emptied() && !facts.source_has_trace(&member.name) {
+            if is_unfolded || (piece.is_emptied() || !piece.is_whole()) && !facts.source_has_trace(&member.name) {
                 return;
             }
             let mut tally = Tally::of(Some(member));
@@ -146,7 +153,8 @@ impl Collection {
             let terms = tally.terms_in_doubt(&theirs, gone);
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
-            let was_held = |term: &Stamp| term.time > piece.head.dropped && facts.source_has_seen(*term);
+            let was_held =
+                |term: &Stamp| piece.is_whole() && term.time > piece.head.dropped && facts.source_has_seen(*term);
             let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {

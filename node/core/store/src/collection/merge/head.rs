@@ -99,7 +99,9 @@ impl Collection {
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
         // Finality: a primary that has forgotten the expiry has dropped the members too, even if its floor lies before it.
         let forgotten = if facts.is_copy() { self.head.expiry_since() } else { end };
-        if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_all_until(end.time) {
+        // Finality: an evicting region begins a remainder while a region joins. If this node waited for the newcomer, the
+        // expired members would take the new expiry.
+        if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_linked_until(end.time) {
             self.clear(end);
             // The source has never had the old collection. Other regions may take its expiry before they end that.
             merged.is_missed = sent.gone < end;
@@ -198,10 +200,7 @@ impl Collection {
     /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
     fn may_have_ended_here(&self, stamp: Stamp, facts: &Facts<'_>) -> bool {
         let is_dropped = self.head.is_lacking() || stamp.time <= self.head.dropped;
-        // Agreement: the expiry of an emptied collection lives on with the members that were on their way, until a
-        // client creates the key again.
-        let lives_on = || self.head.born < stamp && facts.was_emptied();
-        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp) && !lives_on()
+        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp)
     }
 
     /// Returns whether the source has applied all that was forgotten here.

@@ -114,10 +114,14 @@ impl Collection {
     /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
     pub(super) fn take_lost(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         let (head, sent @ &Head { lost, .. }) = (&mut self.head, &piece.head);
-        if lost <= head.lost || !(facts.is_copy() && head.born <= head.cleared || facts.is_behind(lost)) {
+        if lost <= head.lost {
             return;
         }
         let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
+        if !(facts.is_copy() && head.born <= head.cleared || facts.is_behind(lost)) {
+            // Agreement: this region returns, and the source has evicted a write of its own. A third region has it.
+            return merged.is_missed |= is_served && head.resent.time <= lost && facts.is_behind_newcomer(lost);
+        }
         let is_echo =
             sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
         // Such writes have ended only members that are in doubt anyway.

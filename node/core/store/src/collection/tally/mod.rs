@@ -205,6 +205,12 @@ impl<'a> Tally<'a> {
         self.shares.iter().any(|share| share.cells.len() > 0)
     }
 
+    /// Returns whether all that has happened after a time are increments.
+    pub(super) fn has_only_grown(&self, since: Time) -> bool {
+        let is_drained = self.base.is_some_and(|base| base.is_bound()) || self.shares.iter().any(Share::is_touched);
+        !is_drained && self.reset().max(self.expiry_stamp()).is_none_or(|stamp| stamp.time <= since)
+    }
+
     /// Returns whether merging has brought more shares together than a tally may have.
     pub(super) const fn is_overfull(&self) -> bool {
         self.shares.len() > SHARES_MAX

@@ -203,21 +203,28 @@ impl Faults<'_> {
     /// Returns whether a region may have had to forget early that the key was deleted, dropped, or emptied with an expiry.
     fn is_key_in_doubt(&self) -> bool {
         let may_be_empty = !self.plot.exists && self.has(Deed::Remove) && self.has(Deed::Expire);
-        // Only a region that has the members can say which ones it has removed.
-        let is_unsure = |deed| deed == Deed::Remove && self.evictions().next().is_some();
+        // An evicted hash leaves the traces of the fields that it has changed.
+        let is_dropped = self.plot.of != Type::Hash || self.has(Deed::Expire);
         let ends = |(turn, (_, deed)): (usize, (usize, Deed))| {
-            (matches!(deed, Deed::Delete | Deed::Drain | Deed::Evict | Deed::SetBriefly)
+            (matches!(deed, Deed::Delete | Deed::Drain | Deed::SetBriefly)
                 || may_be_empty
-                || is_unsure(deed))
+                || deed == Deed::Evict && is_dropped)
                 && self.forgets_after(turn)
         };
         self.plot.deeds.into_iter().enumerate().any(ends)
     }
 
-    /// Returns whether a region may have had to forget early that this field was removed.
+    /// Returns whether a region may have had to forget early that this field was removed, or that it has written it.
     fn is_field_in_doubt(&self, name: &str) -> bool {
-        let removes = |(turn, (_, deed))| deed == Deed::Remove && self.forgets_after(turn);
-        name == "a" && self.plot.deeds.into_iter().enumerate().any(removes)
+        self.plot.deeds.into_iter().enumerate().any(|(turn, (region, deed))| {
+            let is_lost = || self.evictions().any(|(then, by)| by == region && turn < then && self.forgets_after(then));
+            match deed {
+                Deed::Remove => name == "a" && self.forgets_after(turn),
+                Deed::Set => name == "a" && is_lost(),
+                Deed::Add => name == turn.to_string() && is_lost(),
+                _ => false,
+            }
+        })
     }
 }
 

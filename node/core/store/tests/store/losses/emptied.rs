@@ -175,7 +175,7 @@ fn regions_agree_on_the_expiry_whenever_the_emptied_collection_is_forgotten() {
             let served = regions.each_ref().map(|it| [on(it, read, "", ms), run(it, "PEXPIRETIME {t}k", ms)].concat());
             assert!(served.iter().all(|reply| *reply == served[0]), "{served:?} {add} {order:?} {is_sent_first}");
             if is_filled_again {
-                assert!(served[0].contains(&"us".to_owned()), "{served:?} {add} {order:?} {is_sent_first}");
+                assert_eq!(served[0][..2], ["eu", "us"], "{add} {order:?} {is_sent_first}");
             } else {
                 assert_eq!(served[0], ["eu", ":1900000000000"], "{add} {order:?} {is_sent_first}");
             }

@@ -263,10 +263,11 @@ fn evicted_changes_of_a_cut_outlast_the_markers_of_many_strings() {
 }
 
 #[test]
-fn members_after_a_write_that_its_region_has_evicted_in_a_cut_stay() {
+fn members_after_a_replacement_that_its_region_has_evicted_in_a_cut_stay() {
     let many: Vec<_> = (0..500).map(|number| number.to_string()).collect();
     let large = format!("SADD {{t}}k {}", many.join(" "));
-    for (count, lost) in [2, 3].into_iter().flat_map(|n| [(n, vec!["DEL {t}k", &large]), (n, vec![&large])]) {
+    for count in [2, 3] {
+        let lost = ["DEL {t}k", &large];
         let regions: Vec<_> = (1..=count).map(|id| node(id, count, 100)).collect();
         let regions: Vec<_> = regions.iter().collect();
         let (small, large) = (regions[0], regions[1]);

@@ -2,8 +2,8 @@
 
 use node_store::Store;
 
-use super::{Link, members, node, run, send_all, settle, settle_first, tend};
-use crate::support::at_ms;
+use super::{Link, evict, links, members, node, run, send_all, settle, settle_first, tend};
+use crate::support::{at_ms, region};
 
 /// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
 /// that, and has created the set again.
@@ -67,4 +67,20 @@ fn members_after_a_late_expiry_are_served_while_a_replica_is_down() {
     run(us, "SADD {t}k new", 30);
     settle(&[us, eu], 40);
     assert_eq!([us, eu].map(|store| run(store, "SMEMBERS {t}k", 50)), [["new"]; 2]);
+}
+
+#[test]
+fn expired_list_stays_over_although_an_evicting_region_begins_it_again_while_a_third_joins() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    ["RPUSH {t}k old", "PEXPIRE {t}k 1000", "SET {t}other v"].into_iter().for_each(|line| _ = run(eu, line, 1));
+    settle(&[us, eu], 2);
+    evict(us, "{t}other", 10);
+    for ms in (3_000..30_000).step_by(3_000) {
+        links(&[us, eu], ms).iter_mut().for_each(|link| link.flow(ms));
+        tend(us, ms);
+    }
+    eu.update_matrix(|matrix| matrix.set_member(region(3), true));
+    ["RPUSH {t}k new", "PEXPIRE {t}k 1000"].into_iter().for_each(|line| _ = run(us, line, 30_000));
+    Link::new(us, eu, 30_001).flow(30_001);
+    assert_eq!(run(eu, "LRANGE {t}k 0 -1", 30_001), ["new"]);
 }

@@ -26,6 +26,7 @@ mod strangers;
 mod streams;
 mod succession;
 mod traces;
+mod unsent;
 
 use crate::support::nodes::{
     Link, ask, evict, fill, forget_early, links, members, node, read, replica_of, run, send_all, settle,

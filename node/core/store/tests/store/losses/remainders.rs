@@ -129,7 +129,7 @@ fn write_on_a_miss_keeps_an_increment_that_is_not_sent_yet() {
 }
 
 #[test]
-fn writes_that_are_later_than_a_lost_one_stay() {
+fn writes_before_and_after_a_lost_one_stay() {
     let regions @ [large, small, _] = &regions(&["SADD {t}k old"]);
     run(small, &format!("SADD {{t}}k {}", "m".repeat(KEPT_CHANGE_BYTES_MAX)), 5);
     evict(small, "{t}k", 6);
@@ -137,7 +137,7 @@ fn writes_that_are_later_than_a_lost_one_stay() {
     run(large, "SADD {t}k a", 8);
     Link::new(small, large, 9).flow(9);
     let ms = settle_and_ask(&regions.each_ref(), 10);
-    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "b"]; 3]);
+    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "b", "old"]; 3]);
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn increments_after_a_lost_write_stay_although_an_earlier_one_was_drained() {
     Link::new(eu, us, 10).flow(10);
     (11..14).for_each(|ms| _ = run(us, "HINCRBY h n 1", ms));
     let ms = settle_and_ask(&regions.each_ref(), settle_and_ask(&regions.each_ref(), 20));
-    assert_eq!(regions.each_ref().map(|store| run(store, "HGET h n", ms)), [["3"]; 3]);
+    assert_eq!(regions.each_ref().map(|store| run(store, "HGET h n", ms)), [["13"]; 3]);
 }
 
 #[test]

@@ -156,11 +156,16 @@ fn set_counts_as_dropped_in_doubt_only_if_it_has_not_expired() {
         run(&us, "SADD {t}k a b", 1);
         run(&us, &format!("PEXPIRE {{t}}k {ttl_ms}"), 1);
         settle(&[&us, &eu], 2);
-        run(&us, "SREM {t}k a", 5);
+        run(&us, "DEL {t}k", 5);
         forget_early(&us, 6);
+        run(&us, "SADD {t}k c", 6);
         evict(&us, "{t}k", 7);
         Link::new(&us, &eu, 20).flow(20);
-        assert_eq!((members(&eu, 20).len(), eu.counters().dropped_in_doubt), (0, dropped), "{ttl_ms} ms");
+        assert_eq!(
+            (members(&eu, 20).iter().filter(|it| *it != "c").count(), eu.counters().dropped_in_doubt),
+            (0, dropped),
+            "{ttl_ms} ms"
+        );
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Facts<'a> {
     /// The floors of the slot and of the key at the receiver.
     pub(crate) floor: Stamp,
     pub(crate) gone: Stamp,
+    /// The [lifetime](crate::progress::Form::lifetime) of the key at the receiver, before the merge.
+    pub(crate) lifetime: Option<u64>,
     /// Whether the receiver holds nothing of the key.
     pub(crate) is_absent: bool,
     /// Whether it may have got the key from a third region.

@@ -3,12 +3,7 @@
 use clock::{Stamp, Time};
 
 use super::Facts;
-use crate::{
-    collection::head::Head,
-    knowledge::Source,
-    progress::{Trace, is_real},
-    records::bit,
-};
+use crate::{collection::head::Head, knowledge::Source, progress::is_real, records::bit};
 
 impl Facts<'_> {
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
@@ -38,9 +33,11 @@ impl Facts<'_> {
         time <= self.here.arrived(self.slot)
     }
 
-    /// Returns whether the receiver has forgotten the key early, as an emptied collection.
-    pub(crate) fn was_emptied(&self) -> bool {
-        self.here.traces(self.slot).is_some_and(|traces| traces.has_emptied_by(Trace::of_key(self.key), [u64::MAX; 2]))
+    /// As [`has_all_until`](Self::has_all_until), without the regions that were just added, unless the source is one.
+    pub(crate) fn has_linked_until(&self, time: Time) -> bool {
+        let linked = self.here.settings.peers() & !self.here.newcomers();
+        let is_linked = self.sender.region.is_some_and(|source| linked & bit(source) != 0);
+        self.has_all_until(time) || is_linked && time <= self.here.seen().least_of_regions(self.slot, linked)
     }
 
     /// Returns the time after which a third region may still bring what is missing; the greatest if none is waited for.

@@ -17,7 +17,11 @@ impl Facts<'_> {
         // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
         // Nor has it waited for a replica that was far behind, and is the primary now.
-        let is_stale = self.sender.region.is_some() && (Time::ZERO.next()..stamp.time).contains(&self.content.arrived);
+        let is_stale = self.sender.region.is_some()
+            && match self.content.arrived {
+                Time::ZERO => !self.content.is_whole() && !self.here.has_frontier_of_all(),
+                arrived => arrived < stamp.time,
+            };
         stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer) && !is_stale
     }
 
@@ -83,6 +87,12 @@ impl Facts<'_> {
             Some(seen) => self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0,
             None => self.is_copy() && self.here.arrived(self.slot) < until,
         }
+    }
+
+    /// Returns whether the source was just added, and its own writes up to a time have not arrived.
+    pub(crate) fn is_behind_newcomer(&self, until: Time) -> bool {
+        let (here, slot) = (self.here, self.slot);
+        self.sender.region.is_some_and(|region| here.is_newcomer(slot, region) && here.known_of(slot, region) < until)
     }
 
     /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.

@@ -6,7 +6,7 @@ use super::Facts;
 use crate::{
     collection::{head::Head, order::Shape},
     knowledge::Source,
-    progress::{Seen, Told, Trace},
+    progress::{Form, Seen, Told, Trace},
     records::bit,
 };
 
@@ -58,7 +58,8 @@ impl Facts<'_> {
             return Verdict::Removed;
         }
         let settled = if has_had { Stamp::last_at(here.settings.frontier()).min(floor) } else { Stamp::ZERO };
-        let of_key = here.floor_of_member(slot, (key, self.content.shape as u8), has_had, floor).max(settled);
+        let of_key =
+            here.floor_of_member(slot, (key, self.content.head.form(self.content.shape)), has_had, floor).max(settled);
         if is_traced {
             Verdict::Removed
         } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
@@ -71,6 +72,13 @@ impl Facts<'_> {
     /// Returns whether the source has a trace of a member.
     pub(crate) fn source_has_trace(&self, name: &[u8]) -> bool {
         self.sender.told.is_some_and(|told| told.traces.has(Trace::of_key(self.key).of_member(name)))
+    }
+
+    /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
+    /// collection has this shape here.
+    pub(crate) fn has_traced_all(&self, shape: Shape, gone: Stamp) -> bool {
+        let told = self.sender.told.filter(|told| told.traces.may_have_members() && !self.is_copy());
+        told.is_some_and(|told| self.doubt_of_key(told, shape, true, gone) == Stamp::ZERO)
     }
 
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there. The
@@ -118,7 +126,8 @@ impl Facts<'_> {
         let unseen =
             [told.traces.latest, told.traces.confirmed].map(|time| ahead(gone.min(Stamp::last_at(time)), true));
         let (key, traces) = (Trace::of_key(self.key), &told.traces);
-        if traces.has_key_by(key, unseen) && (self.is_copy() || !traces.is_only_emptied(key, unseen, shape as u8)) {
+        let form = Form { shape: shape as u8, lifetime: self.lifetime };
+        if traces.has_key_by(key, unseen) && (self.is_copy() || !traces.is_only_changed(key, unseen, form)) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);

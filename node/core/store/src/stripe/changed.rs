@@ -1,0 +1,107 @@
+//! Collections that have to be forgotten early, although no client has ended them: they have run empty, or are evicted.
+//!
+//! Such a collection leaves a trace which says that its key was only [changed](Trace::changed), and the traces of the
+//! members that those changes have ended. Another node's collection of the same [form](crate::progress::Form) loses only these members.
+//! For any other value the trace counts like that of a delete: a later write has replaced it.
+
+use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{Stripe, WholeEnd};
+use crate::{
+    collection::{Content, Shape},
+    knowledge::Sender,
+    memory::Entry,
+    progress::{Told, Trace},
+    records::Kind,
+};
+
+/// What is left of such a collection.
+pub(super) struct Changed {
+    pub(super) traces: Vec<Trace>,
+    /// All that has ended without a trace lies at or under this time. Every region has seen it.
+    settled: Time,
+    /// Other regions may hold writes up to this time, which were only dropped here.
+    lost: Time,
+}
+
+impl Stripe {
+    /// Returns what an entry leaves if it is a collection, and traces can stand for all that a region may lack of it.
+    pub(super) fn changed(&self, slot: Slot, entry: Entry<'_>) -> Option<Changed> {
+        let stored = self.stored(entry).filter(|_| self.fetches(entry.key(), self.knowledge.hlc.last()))?;
+        let (head, shape, unsent) = (stored.head(), stored.shape(), self.unsent_in(slot));
+        let (is_emptied, is_unsettled) = (entry.kind() == Kind::Tombstone, |stamp: Stamp| stamp.time > unsent.after);
+        // Finality: each of these may end members of which there is no change here. A drain clears up to a mere time,
+        // which lies before the drain itself.
+        let may_end_more = is_unsettled(head.cleared)
+            || head.cleared == Stamp::last_at(head.cleared.time)
+            || head.lacks.iter().any(|lacked| unsent.has(lacked))
+            || is_emptied && is_unsettled(head.resent);
+        // A stream removes by trims, and patches cannot be removed.
+        if may_end_more || shape == Shape::Stream || shape.is_patched() {
+            return None;
+        }
+        // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it from there.
+        let is_traced =
+            |write: Stamp| unsent.has(write) || is_emptied && is_unsettled(write) && !head.lacks.covers(write);
+        let (key, newest) = (Trace::of_key(entry.key()), entry.newest().time);
+        let by = |write: Stamp| {
+            let key = if is_traced(write) { key.changed() } else { key };
+            key.by(write.origin.region(), newest <= self.settings.confirmed())
+        };
+        let mut traces: Vec<_> = self.writes_of(entry).into_iter().filter(|it| is_unsettled(*it)).map(by).collect();
+        let form = head.form(shape);
+        traces.push(key.of_shape(form.shape));
+        if let Some(lifetime) = form.lifetime.filter(|_| is_traced(head.expiry_given())) {
+            // Finality: a key has room for one lifetime. Another node could not ask for a shorter one.
+            if self.knowledge.traces(slot).is_some_and(|held| !held.allows_lifetime(key, Some(lifetime))) {
+                return None;
+            }
+            traces.extend([key.of_expiry(), key.of_lifetime(lifetime)]);
+        }
+        let mut room = Some(self.settings.traced_members_max());
+        stored.visit_ended(unsent, |name, is_live| {
+            traces.push(key.of_member(name));
+            // The only member of a counter stands for all of it.
+            room = room.and_then(|room| room.checked_sub(is_live.into())).filter(|_| !shape.is_string());
+            room.is_some()
+        });
+        let has_lost = !is_emptied || head.is_partial() || head.expiry.is_some();
+        traces.extend(has_lost.then(|| key.of_loss()));
+        room.map(|_| Changed {
+            traces,
+            settled: newest.min(unsent.after),
+            lost: if has_lost { newest } else { Time::ZERO },
+        })
+    }
+
+    /// Notes what a collection with these latest `writes` has lost, and what it has ended without a trace.
+    ///
+    /// Finality: a stale node may still hold those members.
+    pub(super) fn note_changed(&mut self, slot: Slot, changed: &Changed, writes: &[Stamp], listed: Option<Trace>) {
+        let &Changed { settled, lost, .. } = changed;
+        self.knowledge.note_lost(slot, lost, true);
+        self.knowledge.note_lost(slot, lost.min(settled), false);
+        if settled > Time::ZERO {
+            self.knowledge.note_settled(slot, Stamp::last_at(settled), listed);
+            for write in writes {
+                self.knowledge.note_forgotten(slot, Stamp { time: write.time.min(settled), ..*write }, false, false);
+            }
+        }
+    }
+
+    /// Removes the members with a trace from a collection that the source of a whole slot has changed and forgotten.
+    pub(super) fn end_traced_members(&mut self, slot: Slot, key: &[u8], told: &Told, end: WholeEnd<'_>) {
+        let (at, had) = (self.address(slot, key), told.known.as_seen());
+        let Some(stored) = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle))) else {
+            return;
+        };
+        let (piece, seen) = if told.traces.has_loss(Trace::of_key(key)) {
+            (Content::of_dropped(stored.shape(), stored.head().top, end.floor), end.seen)
+        } else {
+            (Content::of_emptied(stored.shape(), &stored.head(), end.floor), had)
+        };
+        let sender = Sender { source: end.source, seen: Some(seen), told: Some(told), ..Sender::of_string(seen) };
+        self.apply_or_forget(at, key, &piece, sender, end.now);
+    }
+}
