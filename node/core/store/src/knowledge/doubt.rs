@@ -76,9 +76,10 @@ impl Knowledge {
         seen.advance(own_region, forgotten_here.min(gap.unwrap_or(Time::MAX)));
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
         let mut for_own = seen.clone();
-        for (origin, _) in forgotten.latest.iter() {
-            // A region of which nothing was ever seen has forgotten before it had anything of this one.
-            if is_other_region(origin) && seen.at(origin) == Time::ZERO {
+        for (origin, time) in forgotten.latest.iter() {
+            // A region of which nothing was ever seen has forgotten before it had anything of this one, unless it has
+            // been linked to a predecessor.
+            if is_other_region(origin) && seen.at(origin) == Time::ZERO && gap.is_none_or(|gap| time <= gap) {
                 for_own.advance(origin, Time::MAX);
             }
         }

@@ -104,7 +104,7 @@ impl Collection {
         // holds the removal would refuse the member.
         let is_undone = |held: Member<'_>| {
             let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && facts.is_settled(held.stamp);
-            is_copied && held.value.is_none() && member.value.is_some() && is_old
+            is_copied && held.value.is_none() && member.value.is_some() && (piece.is_whole() || is_old)
         };
         // Finality: the sent member beats the held removal, but a later removal may be forgotten. So the member is
         // treated as an unknown one.
