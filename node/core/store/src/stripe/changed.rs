@@ -26,21 +26,26 @@ pub(super) struct Changed {
 }
 
 impl Stripe {
-    /// Returns what an entry leaves if it is a collection, and traces can stand for all that a region may lack of it.
-    pub(super) fn changed(&self, slot: Slot, entry: Entry<'_>) -> Option<Changed> {
-        let stored = self.stored(entry).filter(|_| self.fetches(entry.key(), self.knowledge.hlc.last()))?;
-        let (head, shape, unsent) = (stored.head(), stored.shape(), self.unsent_in(slot));
-        let (is_emptied, is_unsettled) = (entry.kind() == Kind::Tombstone, |stamp: Stamp| stamp.time > unsent.after);
+    /// Returns whether an entry has a collection of a kind that can count as only changed.
+    pub(super) fn is_only_changed(&self, slot: Slot, entry: Entry<'_>) -> bool {
+        let stored = self.stored(entry).filter(|_| self.fetches(entry.key(), self.knowledge.hlc.last()));
+        let Some((head, shape)) = stored.map(|stored| (stored.head(), stored.shape())) else { return false };
+        let unsent = self.unsent_in(slot);
         // Finality: each of these may end members of which there is no change here. A drain clears up to a mere time,
         // which lies before the drain itself.
-        let may_end_more = is_unsettled(head.cleared)
+        let may_end_more = head.cleared.time > unsent.after
             || head.cleared == Stamp::last_at(head.cleared.time)
             || head.lacks.iter().any(|lacked| unsent.has(lacked))
-            || is_emptied && is_unsettled(head.resent);
+            || entry.kind() == Kind::Tombstone && head.resent.time > unsent.after;
         // A stream removes by trims, and patches cannot be removed.
-        if may_end_more || shape == Shape::Stream || shape.is_patched() {
-            return None;
-        }
+        !(may_end_more || shape == Shape::Stream || shape.is_patched())
+    }
+
+    /// Returns what such an entry leaves, if traces can stand for all that a region may lack of it.
+    pub(super) fn changed(&self, slot: Slot, entry: Entry<'_>) -> Option<Changed> {
+        let stored = self.stored(entry).filter(|_| self.is_only_changed(slot, entry))?;
+        let (head, shape, unsent) = (stored.head(), stored.shape(), self.unsent_in(slot));
+        let (is_emptied, is_unsettled) = (entry.kind() == Kind::Tombstone, |stamp: Stamp| stamp.time > unsent.after);
         // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it from there.
         let is_traced =
             |write: Stamp| unsent.has(write) || is_emptied && is_unsettled(write) && !head.lacks.covers(write);

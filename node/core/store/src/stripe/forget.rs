@@ -258,8 +258,8 @@ impl Stripe {
         }
     }
 
-    /// Forgets an entry for lack of room, unless its trace would cost other regions their members. That holds for a
-    /// collection that has only lost its last member, and for the changes that an eviction has kept of an older one.
+    /// Forgets an entry for lack of room, unless it has changes that other regions need: it is a collection that has
+    /// only lost its last member, or an older one that was evicted. Those whose trace would count as a delete stay longest.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
         if self.ask_for_creation(grave.slot, handle) {
             return;
@@ -285,7 +285,7 @@ impl Stripe {
         let bytes = self.stored(entry).filter(is_needed).map(|stored| entry.key().len() + size(stored));
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
-                let yields = entry.kind() == Kind::Evicted;
+                let yields = self.is_only_changed(grave.slot, entry);
                 self.sift_spared();
                 self.graveyard.spare(grave, bytes, yields);
                 self.collect_spared(SPARED_FORGOTTEN_AT_ONCE);

@@ -167,6 +167,25 @@ fn lost_addition_that_one_region_has_got_reaches_the_other() {
 }
 
 #[test]
+fn changes_of_a_stream_and_a_sketch_outlast_those_of_many_hashes() {
+    let [small, large] = &[1, 2].map(|id| node(id, 2, 1_000));
+    let write = |store, member: &str, ms| {
+        let mut lines = vec![format!("XADD {{t}}stream * {member} 1"), format!("PFADD {{t}}sketch {member}")];
+        lines.splice(1..1, (0..2_000).map(|number| format!("HSET {{t}}{number} {member} 1")));
+        lines.into_iter().inspect(move |line| _ = run(store, line, ms))
+    };
+    write(large, "old", 1).for_each(drop);
+    settle(&[small, large], 2);
+    small.settings().set_tombstone_budget(128 << 10);
+    write(small, "new", 10).for_each(|line| evict(small, line.split(' ').nth(1).unwrap(), 10));
+    (0..10_000).for_each(|number| _ = run(small, &format!("DEL {{t}}other:{number}"), 11));
+    tend(small, 10_000);
+    assert!(small.counters().forgotten_early > 10_000);
+    let ms = settle_and_ask(&[small, large], 20_000);
+    assert_eq!(["XLEN {t}stream", "PFCOUNT {t}sketch"].map(|line| run(large, line, ms)), [[":2"]; 2]);
+}
+
+#[test]
 fn no_hash_loses_another_field_although_far_more_are_changed_and_evicted_than_fit_into_the_budget() {
     const BUDGET: usize = 1 << 20;
     let [small, large] = &[1, 2].map(|id| node(id, 2, 1_000));
