@@ -223,17 +223,14 @@ impl Stripe {
     }
 
     /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
-    fn may_live_on(&self, &Arrival { at: Address { slot, .. }, key, content, sender, now }: &Arrival<'_>) -> bool {
+    fn may_live_on(&self, &Arrival { at: Address { slot, .. }, key, content, now, .. }: &Arrival<'_>) -> bool {
         let Head { expiry, expiry_stamp, named, .. } = content.head;
         // It may have expired here while the region that has extended it was removed.
         let is_extended = named < expiry_stamp
             && !self.knowledge.has_seen(slot, expiry_stamp)
             && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
-        let is_ended = self.knowledge.list(slot).is_some_and(|list| list.has(Trace::of_key(key)))
-            && sender.seen.is_none_or(|seen| self.knowledge.doubt_at(seen, slot, key) > Time::ZERO);
         // A region that may not have the key may have reported it as seen.
-        is_extended && !is_ended && self.knowledge.has_seen(slot, named)
-            || self.prefixes.rule(key).lists(self.origin().region())
+        is_extended && self.knowledge.has_seen(slot, named) || self.prefixes.rule(key).lists(self.origin().region())
     }
 
     /// Returns the conflict of a piece with all that readers see of its key, or with its delete, if there is one.
