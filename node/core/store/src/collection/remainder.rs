@@ -199,8 +199,8 @@ impl Collection {
         merged.is_missed |= is_remainder && piece.extent == Extent::Unsure && head.resent < head.named;
         merged.wants_copy |= is_remainder
             && match piece.extent {
-                // The source had more, or has not got the copy of a region that had.
-                Extent::Whole { to: None, .. } => sent.dropped < head.dropped || sent.resent < head.resent,
+                // The source had more, or one of the two has not got the copy of a region that had.
+                Extent::Whole { to: None, .. } => sent.dropped < head.dropped || sent.resent != before.resent,
                 Extent::Unsure => true,
                 _ => false,
             };

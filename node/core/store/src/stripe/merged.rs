@@ -190,6 +190,11 @@ impl Stripe {
                 self.end_lack(at.slot, key);
             }
         } else if is_used && !merged.is_copying {
+            if before.was_value {
+                // A write stays: the remainder may have been asked for in vain during a cut. If its wait counted as over,
+                // the next write would drop the unsent ones.
+                self.lacks.remove(at.slot, key);
+            }
             self.ask_for(at.slot, key, head.top, now);
         } else if merged.has_new_lack {
             self.note_marker(at.slot, key, head.top, sender.region.unwrap_or(self.origin().region()), now);

@@ -45,7 +45,10 @@ impl Collection {
         if adopts && sent.dropped == Time::ZERO && sent.gone < head.gone && is_known() {
             head.gone = sent.gone;
         }
-        if sent.gone > head.gone && !self.is_only_part(piece, facts) {
+        // A write stays: under the floor of a remainder, an addition that its source has lost would pass for removed.
+        // What the source has removed before the time of its remainder was removed here with a new stamp.
+        let is_dropped = sent.gone.time <= sent.dropped && !head.is_partial() && !facts.is_copy();
+        if sent.gone > head.gone && !is_dropped && !self.is_only_part(piece, facts) {
             // Agreement: earlier pieces may have dropped members, which the replicas of this node still hold.
             merged.is_regained |= !piece.begins_copy();
             self.head.gone = sent.gone;

@@ -91,7 +91,7 @@ impl Collection {
             self.drop_in_doubt(merged.doubted, piece.head.gone);
             // A write stays: the source has evicted a write that has not come here, and relays its watermark. If this
             // remainder left out less than the source's, its copy would remove that write everywhere.
-            let dropped = self.head.dropped_by(&piece.head);
+            let dropped = if piece.can_vouch() { self.head.dropped_by(&piece.head) } else { piece.head.lost };
             if !facts.has_all_until(dropped) && !self.members.has_any_until(dropped) {
                 self.head.lost = self.head.lost.max(dropped);
             }

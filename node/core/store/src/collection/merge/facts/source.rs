@@ -17,9 +17,10 @@ impl Facts<'_> {
         // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
         // Nor has it waited for a replica that was far behind, and is the primary now.
+        let is_heard = || self.has_origin_watermark(Stamp { time: Time::ZERO.next(), ..self.content.head.top });
         let is_stale = self.sender.region.is_some()
             && match self.content.arrived {
-                Time::ZERO => !self.content.is_whole() && !self.here.has_frontier_of_all(),
+                Time::ZERO => !self.content.is_whole() && !(self.here.has_frontier_of_all() && is_heard()),
                 arrived => arrived < stamp.time,
             };
         stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer) && !is_stale
