@@ -43,8 +43,9 @@ const UNKNOWN: u64 = 1;
 const CONFIRMED: u8 = 128;
 /// The number of shapes in which a collection can count as only changed. They have the lowest numbers.
 const SHAPES: u8 = 5;
-/// With more lost bits, a lifetime could match by chance, and a shorter expiry would be missed.
-const LIFETIME_LOST_BITS_MAX: u8 = 16;
+/// A lifetime counts while it matches by chance less than once in two to the power of this. Otherwise a shorter expiry
+/// could be missed.
+const LIFETIME_CHANCE_BITS: u8 = 16;
 
 /// What a collection must share with one that was only changed, so that it keeps its other members.
 #[derive(Clone, Copy, Debug)]
@@ -183,7 +184,9 @@ impl Traces {
 
     /// Returns whether each forgotten change of a key's expiry has given it this lifetime.
     pub(crate) fn allows_lifetime(&self, key: Trace, lifetime: Option<u64>) -> bool {
-        let is_same = |seconds| self.lost_bits <= LIFETIME_LOST_BITS_MAX && self.has(key.of_lifetime(seconds));
+        // Each hash takes at least a byte.
+        let is_fine = (self.bytes as u64) << LIFETIME_CHANCE_BITS <= 1 << (BITS - self.lost_bits);
+        let is_same = |seconds| is_fine && self.has(key.of_lifetime(seconds));
         !self.has(key.of_expiry()) || lifetime.is_some_and(is_same)
     }
 

@@ -134,7 +134,9 @@ impl Stripe {
             held.time <= self.settings.frontier() || self.knowledge.is_newcomer(at.slot, sent.origin.region())
         };
         let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
-        if sender.source == Source::Region && (has_ended_old || merged.is_missed) {
+        // A replica may return a removal that was forgotten here, after a newcomer's older member has come.
+        let is_returned = sender.source == Source::Replica && merged.has_ended_again;
+        if sender.source == Source::Region && (has_ended_old || merged.is_missed) || is_returned {
             collection.resend(self.issue_correction(at, &collection.head));
             merged.has_changed = true;
         }

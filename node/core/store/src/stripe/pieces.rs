@@ -87,6 +87,9 @@ impl Stripe {
             // The primary has dropped what had expired. This piece may bring another expiry, or none.
             _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
         }
+        if sender.source == Source::Original && content.head.is_partial() {
+            self.forget_as_primary(at, key, &content.head);
+        }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
         if let Some(followed) = found.filter(|_| staged.is_none()).and_then(|held| self.follow_counter(&arrival, held))
         {
@@ -114,6 +117,20 @@ impl Stripe {
         }
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         self.finish_merge(&arrival, open, &before, &mut merged)
+    }
+
+    /// Forgets a collection with unsent changes, if the head that the primary has `sent` shows that it has forgotten them.
+    ///
+    /// A write stays: if the replica only dropped them, it would note that they are missing. Once it is promoted and
+    /// forgets the key, that would count as a delete.
+    #[cold]
+    fn forget_as_primary(&mut self, at: Address, key: &[u8], sent: &Head) {
+        let is_forgotten = |handle: &Handle| {
+            let (held, until) = (Entry::at(&self.heap, *handle), sent.gone.time.min(sent.dropped.max(sent.lost)));
+            let has_unsent = |stored: Stored<'_>| stored.head().has_unsent(self.unsent_in(at.slot));
+            self.stored(held).is_some_and(|stored| stored.head().written().time <= until && has_unsent(stored))
+        };
+        self.find(at, key).filter(is_forgotten).into_iter().for_each(|handle| self.forget(at.slot, handle));
     }
 
     /// Returns whether a later write or a flush has ended all that a piece has. `found` is the entry of its key.

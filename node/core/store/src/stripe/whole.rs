@@ -137,6 +137,9 @@ impl Stripe {
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
         let [has, has_for_own] = self.knowledge.seen_against(slot, &forgotten, (source, seen), matrix);
+        // Finality: this region is removed before it has heard a new one, which then deletes its keys.
+        let was_absent = source == Source::Region && end.told.is_some_and(|told| told.list.is_some());
+        let has_for_own = if was_absent { has.clone() } else { has_for_own };
         let untraced = |told: &Told| {
             let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
             parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))

@@ -96,7 +96,7 @@ impl Collection {
     }
 
     /// Returns whether all members go that a whole copy lacks, whatever its floor is. A replica does not ask why.
-    fn mirrors(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
+    pub(super) fn mirrors(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let (head, sent) = (&self.head, &piece.head);
         let has_folded_first = head.base > sent.base && head.born >= sent.named;
         // Each increment of a counter comes as a whole copy.

@@ -141,6 +141,14 @@ impl Collection {
             // Two regions have converted a string after the same write, and only one knew of this expiry.
             (self.head.expiry, merged.is_regained) = (sent.expiry, true);
         }
+        if order.is_lt() && theirs > Stamp::ZERO && matches!(piece.extent, Extent::Whole { to: None, .. }) {
+            // Agreement: a region has lost a change of the expiry, which only this node has got.
+            if self.mirrors(piece, facts) {
+                self.head.extended = sent.extended;
+                return self.head.give_expiry(sent.expiry_stamp, sent.expiry);
+            }
+            merged.is_missed |= piece.is_resent(facts) && facts.source_has_seen(ours);
+        }
         if order.is_le() {
             if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
                 // Finality: an expiry that has passed before the source's creation has ended the members here too.

@@ -48,10 +48,15 @@ impl Collection {
         if may_be_trimmed || facts.is_copy() || self.head.is_lacking() {
             return false;
         }
-        let (sent, floor) = (by_name(piece, piece.shape), piece.head.gone.max(Stamp::last_at(piece.head.dropped)));
+        let (sent, dropped) = (by_name(piece, piece.shape), Stamp::last_at(piece.head.dropped));
         let is_missed = |held: Member<'_>, write: Stamp| {
-            write > floor.max(self.head.base)
-                && !sent(&held.name).is_some_and(|sent| sent.has_write(|it| it == write))
+            let sent = sent(&held.name);
+            // No removal explains a share that is missing beside older ones.
+            let is_other_sum =
+                !held.tally.is_empty() && sent.is_some_and(|it| it.value.is_some() && it.value != held.value);
+            write > dropped.max(self.head.base)
+                && (write > piece.head.gone || is_other_sum)
+                && !sent.is_some_and(|sent| sent.has_write(|it| it == write))
                 && facts.source_has_seen(write)
         };
         let mut is_found = false;

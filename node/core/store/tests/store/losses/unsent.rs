@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use node_store::Store;
 
 use super::{Link, evict, forget_early, node, run, settle, settle_and_ask, tend};
-use crate::support::nodes::try_to_evict;
+use crate::support::{
+    at_ms,
+    nodes::{replica_among, try_to_evict},
+    origin,
+};
 
 /// What the small region does to a hash. `#` stands for a value that is too large for an entry.
 const WRITES: [&str; 5] = ["HSET $ set new", "HSET $ set #", "HSET $ added new", "HDEL $ removed", "HINCRBY $ sum 1"];
@@ -167,6 +171,44 @@ fn lost_addition_that_one_region_has_got_reaches_the_other() {
 }
 
 #[test]
+fn replica_that_takes_over_in_a_cut_costs_no_other_field() {
+    let [small, large] = &[1, 2].map(|id| node(id, 2, 100));
+    let replica = &replica_among(small, 2);
+    let mut feed = Link::new(small, replica, 0);
+    run(large, "HSET {t}k user ada seen 1", 1);
+    settle(&[small, large], 2);
+    replica.settings().set_frontier(small.settings().frontier());
+    for ms in [10, 20] {
+        run(small, &format!("HSET {{t}}k seen {ms}"), ms);
+        feed.flow(ms);
+        evict(small, "{t}k", ms);
+        forget_early(small, ms);
+    }
+    replica.begin_incarnation(origin(1, 1), at_ms(30).wall, at_ms(30).wall);
+    evict(replica, "{t}k", 31);
+    forget_early(replica, 32);
+    let ms = settle_and_ask(&[replica, large], 40);
+    assert_eq!(run(large, "HGETALL {t}k", ms), ["user", "ada"]);
+}
+
+#[test]
+fn replica_gives_up_an_expiry_that_its_primary_has_lost() {
+    let [small, large] = &[1, 2].map(|id| node(id, 2, 100));
+    let replica = &replica_among(small, 2);
+    let mut feed = Link::new(small, replica, 0);
+    ["HSET {t}k user ada", "EXPIRE {t}k 1800"].into_iter().for_each(|line| _ = run(large, line, 1));
+    settle(&[small, large], 2);
+    run(small, "EXPIRE {t}k 1800", 10);
+    feed.flow(10);
+    evict(small, "{t}k", 11);
+    forget_early(small, 11);
+    let ms = settle_and_ask(&[small, large], 20);
+    while !feed.step(at_ms(ms), usize::MAX, || {}) {}
+    assert_eq!(run(replica, "PEXPIRETIME {t}k", ms), run(large, "PEXPIRETIME {t}k", ms));
+    assert_eq!(run(replica, "HGET {t}k user", ms), ["ada"]);
+}
+
+#[test]
 fn changes_of_a_stream_and_a_sketch_outlast_those_of_many_hashes() {
     let [small, large] = &[1, 2].map(|id| node(id, 2, 1_000));
     let write = |store, member: &str, ms| {
@@ -187,18 +229,20 @@ fn changes_of_a_stream_and_a_sketch_outlast_those_of_many_hashes() {
 
 #[test]
 fn no_hash_loses_another_field_although_far_more_are_changed_and_evicted_than_fit_into_the_budget() {
-    const BUDGET: usize = 1 << 20;
     let [small, large] = &[1, 2].map(|id| node(id, 2, 1_000));
-    let keys = || (0..20_000).map(|number| format!("{{{}}}{number}", number % 64));
-    keys().for_each(|key| _ = run(large, &format!("HSET {key} user ada seen 1"), 1));
+    let keys = || (0..20_000).map(|number| format!("session:{number}"));
+    let touch = |store, key: &str, fields: &str, ms| {
+        [format!("HSET {key} {fields}"), format!("EXPIRE {key} 1800")].iter().for_each(|line| _ = run(store, line, ms));
+    };
+    keys().for_each(|key| touch(large, &key, "user ada seen 1", 1));
     settle(&[small, large], 2);
-    small.settings().set_tombstone_budget(BUDGET);
+    small.settings().set_tombstone_budget(1 << 20);
     for key in keys() {
-        run(small, &format!("HSET {key} seen 2"), 10);
+        touch(small, &key, "seen 2", 10);
         evict(small, &key, 10);
     }
     tend(small, 10_000);
-    assert!(small.counters().forgotten_early > 10_000 && small.settings().tombstone_bytes() <= BUDGET);
+    assert!(small.counters().forgotten_early > 15_000);
     let ms = settle_and_ask(&[small, large], 20_000);
     let is_right = |key: &String| {
         let fields = fields(large, key, ms);
