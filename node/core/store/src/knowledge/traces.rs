@@ -164,14 +164,15 @@ impl Knowledge {
         self.traces.due = Time::ZERO;
     }
 
-    /// Makes the largest traces smaller, while all together take more than their share of the budget.
+    /// Makes the finest traces smaller, while all together take more than their share of the budget. So a name has about
+    /// the same chance of a false match in each slot.
     fn shrink_traces(&mut self) {
         let most = self.settings.trace_bytes_max();
         let own_share = self.share_of(most);
         // A stripe with few traces would lose them all for the sake of the others.
         while self.settings.trace_bytes.load(Relaxed) > most && self.traces.bytes > own_share {
-            let largest = self.traces.slots.iter().max_by_key(|(_, traces)| traces.bytes()).map(|(slot, _)| *slot);
-            let Some(slot) = largest else { return };
+            let finest = self.traces.slots.iter().min_by_key(|(_, traces)| traces.chance()).map(|(slot, _)| *slot);
+            let Some(slot) = finest else { return };
             if !self.change_traces(slot, Traces::coarsen) {
                 let latest = self.drop_traces(slot);
                 self.note_untraced_early(slot, latest);

@@ -184,8 +184,7 @@ impl Traces {
 
     /// Returns whether each forgotten change of a key's expiry has given it this lifetime.
     pub(crate) fn allows_lifetime(&self, key: Trace, lifetime: Option<u64>) -> bool {
-        // Each hash takes at least a byte.
-        let is_fine = (self.bytes as u64) << LIFETIME_CHANCE_BITS <= 1 << (BITS - self.lost_bits);
+        let is_fine = self.chance() <= 1 << (BITS - LIFETIME_CHANCE_BITS);
         let is_same = |seconds| is_fine && self.has(key.of_lifetime(seconds));
         !self.has(key.of_expiry()) || lifetime.is_some_and(is_same)
     }
@@ -242,6 +241,11 @@ impl Traces {
         self.fill(hashes.into_iter());
         (lost_bits, self.writers) != (before.lost_bits, before.writers)
             || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
+    }
+
+    /// Returns a bound on how many of the 2^48 hashes match. Each trace takes at least a byte.
+    pub(crate) const fn chance(&self) -> u128 {
+        (self.bytes as u128) << self.lost_bits
     }
 
     /// Drops some bits of all hashes. Returns whether they had any left.

@@ -230,7 +230,7 @@ fn changes_of_a_stream_and_a_sketch_outlast_those_of_many_hashes() {
 #[test]
 fn no_hash_loses_another_field_although_far_more_are_changed_and_evicted_than_fit_into_the_budget() {
     let [small, large] = &[1, 2].map(|id| node(id, 2, 1_000));
-    let keys = || (0..20_000).map(|number| format!("session:{number}"));
+    let keys = || (0..24_000).map(|number| format!("session:{number}"));
     let touch = |store, key: &str, fields: &str, ms| {
         [format!("HSET {key} {fields}"), format!("EXPIRE {key} 1800")].iter().for_each(|line| _ = run(store, line, ms));
     };
@@ -242,11 +242,11 @@ fn no_hash_loses_another_field_although_far_more_are_changed_and_evicted_than_fi
         evict(small, &key, 10);
     }
     tend(small, 10_000);
-    assert!(small.counters().forgotten_early > 15_000);
+    assert!(small.counters().forgotten_early > 22_000);
     let ms = settle_and_ask(&[small, large], 20_000);
     let is_right = |key: &String| {
         let fields = fields(large, key, ms);
         fields.contains_key("user") && fields.get("seen").is_none_or(|seen| seen == "2")
     };
-    assert_eq!(keys().filter(is_right).count(), 20_000);
+    assert_eq!(keys().filter(is_right).count(), 24_000);
 }
