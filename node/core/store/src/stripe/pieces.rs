@@ -114,6 +114,11 @@ impl Stripe {
         if collection.head.gone > before.gone {
             let is_behind = sender.told.is_none() && facts.is_behind(collection.head.gone.time);
             self.note_raised_floor(&arrival, collection.head.gone, is_behind);
+            // The floor of a copy with more pieces needs its traces before the slot ends.
+            let told = sender.told.filter(|_| merged.is_copying && sender.source != Source::Original);
+            if told.is_some_and(|told| self.knowledge.inherit_traces(at.slot, told, false, 0)) {
+                self.log_reset(at.slot);
+            }
         }
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         self.finish_merge(&arrival, open, &before, &mut merged)

@@ -55,6 +55,17 @@ impl Collection {
         }
     }
 
+    /// Takes over the floor of a whole copy that has more pieces, if it stands for removals that were forgotten early.
+    ///
+    /// Finality: a third region has not got such a removal either, and may send its member between two pieces.
+    pub(super) fn take_early_floor(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
+        let (head, sent) = (&mut self.head, &piece.head);
+        let is_traced = || facts.sender.told.is_some_and(|told| told.traces.may_have_members()) && !facts.is_copy();
+        if sent.gone > head.gone && !sent.is_partial() && !head.is_partial() && is_traced() && facts.doubts(sent.gone) {
+            (head.gone, merged.has_dropped_old) = (sent.gone, true);
+        }
+    }
+
     /// Returns whether a piece is a remainder of this complete collection, and all its removals have arrived here.
     fn is_only_part(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(piece.head.gone.time);

@@ -101,6 +101,8 @@ impl Collection {
         } else if let Extent::Whole { to, .. } = &piece.extent {
             if to.is_none() {
                 self.take_floor(piece, adopts, facts, merged);
+            } else {
+                self.take_early_floor(piece, facts, merged);
             }
             self.end_copy(piece, to.as_ref(), adopts, merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use node_store::{Store, limits::PIECE_MEMBERS};
 
-use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle};
+use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask};
 use crate::support::{COLLIDING, at_ms};
 
 /// Returns three regions that all hold the set `{t}k`, with the members `a` and `b`.
@@ -202,4 +202,24 @@ fn removal_that_arrives_ahead_of_its_watermark_stays_final_when_it_is_forgotten(
     Link::new(asia, eu, 14).flow(14);
     send_all(eu, asia, 15);
     assert_eq!(members(asia, 15), ["b"]);
+}
+
+#[test]
+fn removed_members_that_a_third_region_sends_between_the_pieces_of_a_copy_do_not_stay() {
+    let all = |prefix: &str, count: usize| Vec::from_iter((0..count).map(|it| format!("{prefix}{it}"))).join(" ");
+    for steps in 1..6 {
+        let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+        run(us, &format!("SADD {{t}}k {}", all("stays", 1_000)), 1);
+        settle(&[us, eu, asia], 2);
+        run(asia, &format!("SADD {{t}}k {}", all("removed", 20)), 5);
+        Link::new(asia, us, 6).flow(6);
+        run(us, &format!("SREM {{t}}k {}", all("removed", 20)), 7);
+        forget_early(us, 8);
+        let mut link = Link::new(us, eu, 9);
+        (0..steps).for_each(|_| _ = link.step(at_ms(9), 1, || {}));
+        Link::new(asia, eu, 9).flow(9);
+        link.flow(9);
+        let ms = settle_and_ask(&[us, eu, asia], 10);
+        assert_eq!([us, eu, asia].map(|store| run(store, "SCARD {t}k", ms)), [[":1000"]; 3], "after {steps} steps");
+    }
 }
