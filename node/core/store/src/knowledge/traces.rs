@@ -164,15 +164,15 @@ impl Knowledge {
         self.traces.due = Time::ZERO;
     }
 
-    /// Makes the finest traces smaller, while all together take more than their share of the budget. So a name has about
-    /// the same chance of a false match in each slot.
+    /// Makes the largest traces smaller, while all together take more than their share of the budget. Those with spare
+    /// bits go first: a small slot saves little with each step, so the largest would soon have no bits left.
     fn shrink_traces(&mut self) {
         let most = self.settings.trace_bytes_max();
         let own_share = self.share_of(most);
         // A stripe with few traces would lose them all for the sake of the others.
         while self.settings.trace_bytes.load(Relaxed) > most && self.traces.bytes > own_share {
-            let finest = self.traces.slots.iter().min_by_key(|(_, traces)| traces.chance()).map(|(slot, _)| *slot);
-            let Some(slot) = finest else { return };
+            let next = self.traces.slots.iter().max_by_key(|(_, traces)| (traces.has_spare_bits(), traces.bytes()));
+            let Some((&slot, _)) = next else { return };
             if !self.change_traces(slot, Traces::coarsen) {
                 let latest = self.drop_traces(slot);
                 self.note_untraced_early(slot, latest);

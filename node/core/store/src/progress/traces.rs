@@ -32,6 +32,8 @@ use crate::records::regions_in;
 /// The bits of a hash before it has lost any, and how many it loses at a time.
 const BITS: u8 = 48;
 const STEP: u8 = 4;
+/// All slots lose this many bits before any loses more.
+const SPARE_BITS: u8 = 16;
 /// A page with more bytes is split. Each search reads one page.
 const PAGE_BYTES: usize = 512;
 /// The bytes by which a page grows.
@@ -184,7 +186,8 @@ impl Traces {
 
     /// Returns whether each forgotten change of a key's expiry has given it this lifetime.
     pub(crate) fn allows_lifetime(&self, key: Trace, lifetime: Option<u64>) -> bool {
-        let is_fine = self.chance() <= 1 << (BITS - LIFETIME_CHANCE_BITS);
+        // Each hash takes at least a byte.
+        let is_fine = (self.bytes as u64) << LIFETIME_CHANCE_BITS <= 1 << (BITS - self.lost_bits);
         let is_same = |seconds| is_fine && self.has(key.of_lifetime(seconds));
         !self.has(key.of_expiry()) || lifetime.is_some_and(is_same)
     }
@@ -243,9 +246,9 @@ impl Traces {
             || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
     }
 
-    /// Returns a bound on how many of the 2^48 hashes match. Each trace takes at least a byte.
-    pub(crate) const fn chance(&self) -> u128 {
-        (self.bytes as u128) << self.lost_bits
+    /// Returns whether the hashes can lose more bits without matching by chance in practice.
+    pub(crate) const fn has_spare_bits(&self) -> bool {
+        self.lost_bits < SPARE_BITS
     }
 
     /// Drops some bits of all hashes. Returns whether they had any left.
