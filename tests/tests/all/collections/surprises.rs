@@ -22,7 +22,7 @@ struct Surprise {
     after: (&'static str, &'static str),
 }
 
-const SURPRISES: [Surprise; 10] = [
+const SURPRISES: [Surprise; 9] = [
     Surprise {
         kind: "value",
         before: "DEL value",
@@ -73,17 +73,38 @@ const SURPRISES: [Surprise; 10] = [
     },
     Surprise {
         kind: "eviction",
-        before: "SADD unsent old",
-        during: [("EXISTS unsent", "0"), ("SADD unsent later", "1")],
-        after: ("SMEMBERS unsent", "later"),
-    },
-    Surprise {
-        kind: "eviction",
         before: "SADD extended old",
         during: [("EXPIRE extended 1000", "1"), ("SADD extended new", "1")],
         after: ("SMEMBERS extended", "new"),
     },
 ];
+
+#[test]
+fn change_that_is_evicted_in_a_cut_costs_the_other_region_no_member() {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
+        let lab: &Lab = lab;
+        let [a, b] = ["a", "b"].map(|name| lab.region(name));
+        lab.until_settled("before")?;
+        ["HSET session user ada cart old", "EXPIRE session 1000"].iter().try_for_each(|line| say(b, line).map(drop))?;
+        lab.until_caught_up()?;
+        // Tombstones go when the frontier passes them. From then on, the session counts as settled.
+        say(b, "DEL other")?;
+        lab.until_caught_up()?;
+        until("the frontier has passed", || Ok((a.metric("meridian_tombstones")? == 0.0).then_some(())))?;
+        lab.wan.partition(&["b"])?;
+        lab.wan.change("a", "b", &json!({"state": "reset"}))?;
+        until("the link is down", || Ok((a.metric(r#"meridian_link_up{from="a",to="b"}"#)? == 0.0).then_some(())))?;
+        say(a, &format!("HSET session cart {}", "too-large-to-keep".repeat(200_000)))?;
+        say(a, "EXPIRE session 1000")?;
+        evict_beyond(a, "2mb", "session")?;
+        lab.wan.heal()?;
+        until("only the overwritten field is gone", || {
+            let said = say(b, "HGETALL session")?;
+            ensure!(said == "user ada", "{said}");
+            Ok(Some(()))
+        })
+    });
+}
 
 #[test]
 fn each_surprise_ends_as_documented_and_is_counted() {
@@ -102,9 +123,6 @@ fn each_surprise_ends_as_documented_and_is_counted() {
         // A connection that survives the cut would still deliver the change.
         lab.wan.change("a", "b", &json!({"state": "reset"}))?;
         until("the link is down", || Ok((a.metric(r#"meridian_link_up{from="a",to="b"}"#)? == 0.0).then_some(())))?;
-        say(a, &format!("SADD unsent {}", "too-large-to-keep".repeat(200)))?;
-        say(a, "EXPIRE unsent 1000")?;
-        evict_what_expires(a, "unsent")?;
         // Only region b sees this expiry pass, since the later one of region a replaces it.
         say(b, "PEXPIRE extended 500")?;
         thread::sleep(PAUSE);
@@ -166,9 +184,14 @@ fn removal_of_a_member_reaches_the_region_that_alone_may_hold_it() {
 }
 
 fn evict_what_expires(region: &Region, keys: &str) -> Result<()> {
-    say(region, "CONFIG SET maxmemory-policy volatile-random maxmemory 1")?;
+    evict_beyond(region, "1", keys)
+}
+
+/// Evicts keys with an expiry that do not fit under a limit, and lifts that again.
+fn evict_beyond(region: &Region, limit: &str, keys: &str) -> Result<()> {
+    say(region, &format!("CONFIG SET maxmemory-policy volatile-random maxmemory {limit}"))?;
     until("the keys are evicted", || {
-        // The write makes room, and is then refused.
+        // The write makes room, and may then be refused.
         _ = say(region, "SET full 1");
         Ok((say(region, &format!("EXISTS {keys}"))? == "0").then_some(()))
     })?;

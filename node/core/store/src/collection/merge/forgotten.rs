@@ -82,7 +82,7 @@ impl Collection {
     fn doubted_until(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> Time {
         let gone = piece.head.gone;
         // An earlier piece may have brought this floor. It may also be this node's own, so traces of members still count.
-        let has_floor = before.gone == gone && before.is_partial() && !facts.is_copy();
+        let has_floor = before.gone == gone && (before.is_partial() || piece.ends_only_seen) && !facts.is_copy();
         // The list of the latest writes may have been cut at the key's own floor.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));

@@ -130,6 +130,12 @@ impl World {
         !self.lossy && self.regions.values().all(|region| dropped(&region.store) == 0)
     }
 
+    /// Returns whether the region of a write may have evicted it before it was sent, without room to keep it.
+    pub(super) fn may_be_unsent(&self, write: Stamp) -> bool {
+        let writer = self.regions.get(&write.origin.region().number());
+        self.forgets_early && writer.is_none_or(|it| self.lossy || it.store.counters().evicted > 0)
+    }
+
     pub(super) fn check_members(&self) -> Result<(), String> {
         let is_pristine = self.is_pristine();
         for (id, key) in self.regions.keys().flat_map(|id| (0..KEYS.len()).map(move |key| (id, key))) {
@@ -151,7 +157,9 @@ impl World {
                 !members.contains_key(&name) && !writes.iter().any(|later| later.ends(write, name))
             };
             let is_in_doubt = |name| {
-                self.forgets_early && writes.iter().any(|it| it.what == What::Remove && it.names.contains(&name))
+                let is_traced =
+                    |it: &Write| self.forgets_early && it.what == What::Remove || self.may_be_unsent(it.stamp);
+                writes.iter().any(|it| is_traced(it) && it.names.contains(&name))
             };
             let oldest = members.values().map(|number| self.history()[*number].stamp).min();
             let mut creations = writes.iter().filter(|write| write.creates());

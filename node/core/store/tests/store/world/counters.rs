@@ -133,8 +133,9 @@ impl World {
             let before = write.before | kept.last().map_or(0, |it| it.bit);
             let is_taken = write.what == What::Add && (before & !value != 0 || self.may_be_taken_over(write));
             // The time of a removal that was forgotten early is unknown.
+            let is_traced = |it: &Write| it.what == What::Reset && (it.bit == 0 || self.may_be_unsent(it.stamp));
             let is_in_doubt =
-                self.forgets_early && is_hash(key) && writes.clone().any(|it| it.what == What::Reset && it.bit == 0);
+                self.forgets_early && is_hash(key) && writes.clone().any(is_traced) || self.may_be_unsent(write.stamp);
             // Doubt about a key leaves its later shares as a remainder, like its later members. No share is split.
             let is_continued = write.what == What::Add
                 && writes.clone().any(|it| {

@@ -92,7 +92,10 @@ impl Facts<'_> {
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
-            return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
+            // A write stays: both nodes take over the floor of a third one, and only this one gets its traces. It has
+            // judged its members by those.
+            let is_unknown = has_had && gone != self.gone || !self.content.ends_only_seen;
+            return if is_unknown { Verdict::Unknown } else { Verdict::Accepted };
         };
         if self.source_has_trace(name) {
             Verdict::Removed
