@@ -231,7 +231,8 @@ impl Stripe {
             self.settings.note_copied_traces();
         }
         let missed = seen.iter().filter(|it| has_missed(*it)).fold(0, |regions, (of, _)| regions | bit(of.region()));
-        if (is_copy || missed != 0) && self.knowledge.inherit_traces(slot, told, is_copy, missed) && !is_copy {
+        let is_needed = is_copy || missed != 0;
+        if is_needed && self.knowledge.inherit_traces(slot, told, is_copy, missed) && !is_copy {
             self.log_reset(slot);
         }
     }

@@ -20,7 +20,7 @@ impl Facts<'_> {
         let is_heard = || self.has_origin_watermark(Stamp { time: Time::ZERO.next(), ..self.content.head.top });
         let is_stale = self.sender.region.is_some()
             && match self.content.arrived {
-                Time::ZERO => !self.content.is_whole() && !(self.here.has_frontier_of_all() && is_heard()),
+                Time::ZERO => !(self.content.is_whole() || self.here.has_frontier_of_all() && is_heard()),
                 arrived => arrived < stamp.time,
             };
         stamp.time <= self.here.settings.frontier() && !self.sender.region.is_some_and(is_newcomer) && !is_stale
