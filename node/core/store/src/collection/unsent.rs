@@ -38,8 +38,8 @@ pub(crate) struct Room {
 }
 
 impl Collection {
-    /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up to
-    /// `settled`, which is zero until a node that has started hears from all of them.
+    /// Drops the members of a shared collection for a reason of this node alone. All regions have seen the changes up
+    /// to `settled`, which is zero until a node that has started hears from all of them.
     ///
     /// The later changes stay if there is room. A region that misses one of them could not serve its own copy any more.
     ///

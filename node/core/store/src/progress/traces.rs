@@ -15,8 +15,8 @@
 //! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
 //! those regions: a region that has only evicted a value causes no doubt where the value was written.
 //!
-//! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They do
-//! not put a collection of that form in doubt.
+//! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They
+//! do not put a collection of that form in doubt.
 //!
 //! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
 //! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
@@ -54,8 +54,8 @@ const LIFETIME_CHANCE_BITS: u8 = 16;
 pub(crate) struct Form {
     /// The number of its shape.
     pub(crate) shape: u8,
-    /// The seconds from the latest change of its expiry until that expiry. A lost change with the same lifetime has only
-    /// extended the key.
+    /// The seconds from the latest change of its expiry until that expiry. A lost change with the same lifetime has
+    /// only extended the key.
     pub(crate) lifetime: Option<u64>,
 }
 

@@ -1,8 +1,8 @@
 //! Collections that have to be forgotten early, although no client has ended them: they have run empty, or are evicted.
 //!
 //! Such a collection leaves a trace which says that its key was only [changed](Trace::changed), and the traces of the
-//! members that those changes have ended. Another node's collection of the same [form](crate::progress::Form) loses only these members.
-//! For any other value the trace counts like that of a delete: a later write has replaced it.
+//! members that those changes have ended. Another node's collection of the same [form](crate::progress::Form) loses
+//! only these members. For any other value the trace counts like that of a delete: a later write has replaced it.
 
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
@@ -46,7 +46,8 @@ impl Stripe {
         let stored = self.stored(entry).filter(|_| self.is_only_changed(slot, entry))?;
         let (head, shape, unsent) = (stored.head(), stored.shape(), self.unsent_in(slot));
         let (is_emptied, is_unsettled) = (entry.kind() == Kind::Tombstone, |stamp: Stamp| stamp.time > unsent.after);
-        // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it from there.
+        // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it from
+        // there.
         let is_traced =
             |write: Stamp| unsent.has(write) || is_emptied && is_unsettled(write) && !head.lacks.covers(write);
         let (key, newest) = (Trace::of_key(entry.key()), entry.newest().time);

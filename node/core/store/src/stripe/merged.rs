@@ -193,8 +193,8 @@ impl Stripe {
             }
         } else if is_used && !merged.is_copying {
             if before.was_value {
-                // A write stays: the remainder may have been asked for in vain during a cut. If its wait counted as over,
-                // the next write would drop the unsent ones.
+                // A write stays: the remainder may have been asked for in vain during a cut. If its wait counted as
+                // over, the next write would drop the unsent ones.
                 self.lacks.remove(at.slot, key);
             }
             self.ask_for(at.slot, key, head.top, now);

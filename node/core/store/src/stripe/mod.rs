@@ -20,7 +20,6 @@ mod compact;
 mod compress;
 mod counters;
 mod drains;
-
 mod events;
 mod evict;
 mod expire;

@@ -124,7 +124,8 @@ impl Stripe {
         self.finish_merge(&arrival, open, &before, &mut merged)
     }
 
-    /// Forgets a collection with unsent changes, if the head that the primary has `sent` shows that it has forgotten them.
+    /// Forgets a collection with unsent changes, if the head that the primary has `sent` shows that it has forgotten
+    /// them.
     ///
     /// A write stays: if the replica only dropped them, it would note that they are missing. Once it is promoted and
     /// forgets the key, that would count as a delete.

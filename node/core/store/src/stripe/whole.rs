@@ -206,7 +206,8 @@ impl Stripe {
         }
     }
 
-    /// Returns the keys of the collections that the source has only changed and forgotten, by writes of the `unseen` regions.
+    /// Returns the keys of the collections that the source has only changed and forgotten, by writes of the `unseen`
+    /// regions.
     fn changed_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
         let told = end.told.filter(|told| told.traces.may_have_members() && end.source != Source::Original);
         let Some(Told { traces, .. }) = told else { return BTreeSet::new() };
@@ -350,13 +351,11 @@ impl Stripe {
                 })
                 .map_or(lost, |(told, [_, others])| told.untraced.lost.min(lost).min(others.fills));
             let part = self.known_part(entry, doubt, judge);
-            let is_held = |until: &Time| {
-                *until > Time::ZERO
-                    && (lost == Time::ZERO
-                        || self.stored(entry).is_some_and(|it| {
-                            it.has_term(|term| term.time <= judge.limit(entry.key(), term.origin.region()).min(*until))
-                        }))
+            let has_write_until = |until: Time| {
+                let is_doubted = |term: Stamp| term.time <= judge.limit(entry.key(), term.origin.region()).min(until);
+                self.stored(entry).is_some_and(|it| it.has_term(is_doubted))
             };
+            let is_held = |until: &Time| *until > Time::ZERO && (lost == Time::ZERO || has_write_until(*until));
             let doubt = if part.is_some_and(|until| !is_held(&until)) { Time::ZERO } else { doubt };
             let part = part.filter(is_held);
             // Any string that the source has forgotten may be the base of a counter in a third region.

@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Collection {
-    /// Drops the members that a whole copy, or else the traces of the source, show to be removed. If it has neither, notes
-    /// which are in doubt.
+    /// Drops the members that a whole copy, or else the traces of the source, show to be removed. If it has neither,
+    /// notes which are in doubt.
     pub(super) fn judge_held(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
         let is_complete = !self.head.is_lacking() && piece.head.lacks.0.is_empty();
         match &piece.extent {
@@ -120,8 +120,8 @@ impl Collection {
         facts.is_copy() && !is_increment() && !has_folded_first
     }
 
-    /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those are
-    /// the ones with a trace.
+    /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those
+    /// are the ones with a trace.
     fn drop_missing(
         &mut self,
         piece: &Content<'_>,

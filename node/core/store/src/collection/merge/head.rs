@@ -99,8 +99,8 @@ impl Collection {
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
         // Finality: a primary that has forgotten the expiry has dropped the members too, even if its floor lies before it.
         let forgotten = if facts.is_copy() { self.head.expiry_since() } else { end };
-        // Finality: an evicting region begins a remainder while a region joins. If this node waited for the newcomer, the
-        // expired members would take the new expiry.
+        // Finality: an evicting region begins a remainder while a region joins. If this node waited for the newcomer,
+        // the expired members would take the new expiry.
         if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_linked_until(end.time) {
             self.clear(end);
             // The source has never had the old collection. Other regions may take its expiry before they end that.
