@@ -371,8 +371,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 }
 
-/// Returns whether a stamp begins or resends the remainder of a key that has a trace, or resends a collection whose
-/// floor is not `confirmed`.
+/// Returns whether a stamp begins or resends the remainder of a key that has a trace, or resends a collection with a
+/// floor that is not `confirmed`.
 ///
 /// A write stays: the traces say what was forgotten, and which region wrote it. Without them, a consumer that is behind
 /// any region would doubt its members.

@@ -46,8 +46,7 @@ impl Stripe {
         let stored = self.stored(entry).filter(|_| self.is_only_changed(slot, entry))?;
         let (head, shape, unsent) = (stored.head(), stored.shape(), self.unsent_in(slot));
         let (is_emptied, is_unsettled) = (entry.kind() == Kind::Tombstone, |stamp: Stamp| stamp.time > unsent.after);
-        // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it from
-        // there.
+        // A write stays: a region that misses the dropped write of a third one drops the key, and fetches it there.
         let is_traced =
             |write: Stamp| unsent.has(write) || is_emptied && is_unsettled(write) && !head.lacks.covers(write);
         let (key, newest) = (Trace::of_key(entry.key()), entry.newest().time);

@@ -259,8 +259,8 @@ impl Stripe {
     }
 
     /// Forgets an entry for lack of room, unless it has changes that other regions need: it is a collection that has
-    /// only lost its last member, or an older one that was evicted. Those whose trace would count as a delete stay
-    /// longest.
+    /// only lost its last member, or an older one that was evicted. It stays longest if its trace would count as a
+    /// delete.
     fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
         if self.ask_for_creation(grave.slot, handle) {
             return;
