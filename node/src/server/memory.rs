@@ -20,7 +20,7 @@
 use std::{
     mem,
     sync::{
-        LazyLock,
+        LazyLock, PoisonError,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -98,6 +98,10 @@ const OVERHEAD_GROWTH: usize = 32;
 /// How many bytes a worker reads from its clients between two calls of [`relieve`].
 pub(crate) const RELIEVE_EVERY_BYTES: u64 = 4 * 1024 * 1024;
 
+/// The rounds that a worker runs in one such call, while the heap is being moved. So it moves eight times what it has
+/// read. Policy: the next call continues.
+const RELIEF_ROUNDS_MAX: usize = 4;
+
 /// How long `MEMORY PURGE` may compact, while other clients of its worker wait. Policy: housekeeping does the rest.
 const PURGE_MAX: Duration = Duration::from_millis(100);
 
@@ -114,9 +118,15 @@ const GAPS_FROM_BITS: usize = 16;
 /// The resident set of the process when it had started: program, runtimes and empty tables.
 static START_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Keeps the process within its memory limit, as a part of housekeeping.
+/// Runs one round of keeping the process within its memory limit. Returns whether the next one may have work even if
+/// nothing changes.
+pub fn tend(server: &Server, now: Time) -> bool {
+    server.limiter.lock().unwrap_or_else(PoisonError::into_inner).tend(server, now)
+}
+
+/// What one such round leaves to the next.
 #[derive(Debug, Default)]
-pub struct MemoryLimiter {
+pub(super) struct MemoryLimiter {
     /// The number of heap bytes that still have to be moved.
     to_move: usize,
     /// The memory held in addition to entries after the heap was last moved, or less if some was returned since.
@@ -141,8 +151,7 @@ enum Lowering {
 }
 
 impl MemoryLimiter {
-    /// Runs one round. Returns whether the next one may have work even if nothing changes.
-    pub fn tend(&mut self, server: &Server, now: Time) -> bool {
+    fn tend(&mut self, server: &Server, now: Time) -> bool {
         let limit = server.store.settings().max_memory();
         let buffers_max = client_buffers_max(server.parameters.maxmemory_clients(), limit);
         let value_max = if limit == 0 { usize::MAX } else { limit };
@@ -303,12 +312,25 @@ pub fn is_pressing(server: &Server) -> bool {
     limit != 0 && entries_max(limit, counted_bytes(), 0) <= limit / ENTRIES_SHARE_MIN
 }
 
-/// Returns freed memory if the process is far over its limit. Large values cannot use the memory of the small ones that
-/// they evict, and can fill a whole cache between two rounds.
+/// Lets a worker between two turns do the work of housekeeping, if the process is far over its limit. Large values cannot
+/// use the holes of the small ones that they evict, and can fill a whole cache between two rounds.
 #[cold]
-pub(crate) fn relieve(server: &Server) {
-    if is_pressing(server) {
-        give_back();
+pub(crate) fn relieve(server: &Server, worker: usize) {
+    if !is_pressing(server) {
+        return;
+    }
+    give_back();
+    // A long script waits for this turn before it takes stripes.
+    let _turn = server.turns.begin(worker);
+    if server.scripts.is_any_long() {
+        return;
+    }
+    let mut limiter = server.limiter.lock().unwrap_or_else(PoisonError::into_inner);
+    for _ in (0..RELIEF_ROUNDS_MAX).take_while(|_| is_pressing(server)) {
+        limiter.tend(server, server.clock.now().wall);
+        if limiter.to_move == 0 {
+            return;
+        }
     }
 }
 

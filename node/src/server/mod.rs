@@ -131,6 +131,7 @@ pub struct Server {
     pub(crate) history: survey::History,
     /// The proxy's copies of hot keys.
     pub(crate) copies: Copies,
+    limiter: std::sync::Mutex<memory::MemoryLimiter>,
     /// The highest memory use of entries, tables and tombstones so far.
     pub peak_bytes: AtomicU64,
     /// How many files the process may open; `None` if there is no limit.
@@ -220,6 +221,7 @@ impl Server {
             functions: Functions::default(),
             rates: Rates::default(),
             crowding: Crowding::default(),
+            limiter: Default::default(),
             peak_bytes: AtomicU64::new(0),
             file_limit: process::file_limit(),
             links: Links::default(),

@@ -146,12 +146,12 @@ impl Worker {
         self.aside.is_some()
     }
 
-    /// Counts bytes that a client has sent. The caller holds no stripe.
+    /// Counts bytes that a client has sent. The worker is in no turn.
     #[inline]
     pub(super) fn note_read(&self, bytes: usize) {
         self.stats.read_bytes.add(bytes as u64);
         if self.stats.read_bytes.value() % memory::RELIEVE_EVERY_BYTES < bytes as u64 {
-            memory::relieve(&self.server);
+            memory::relieve(&self.server, self.index);
         }
     }
 

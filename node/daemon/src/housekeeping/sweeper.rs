@@ -11,12 +11,7 @@
 use std::{sync::Arc, thread};
 
 use clock::Now;
-use meridian_node::server::{
-    Server,
-    memory::{self, MemoryLimiter},
-    survey::Survey,
-    waiting::WaitingRoom,
-};
+use meridian_node::server::{Server, memory, survey::Survey, waiting::WaitingRoom};
 
 use super::{
     idle::{Activity, Idle},
@@ -30,7 +25,6 @@ pub(crate) struct Sweeper {
     server: Arc<Server>,
     lone: Option<Lone>,
     sweep: Sweep,
-    memory: MemoryLimiter,
     idle: Idle,
     waiting: WaitingRoom,
     survey: Survey,
@@ -42,7 +36,6 @@ impl Sweeper {
             sweep: Sweep::new(server.config.node.worker_count()),
             server,
             lone,
-            memory: MemoryLimiter::default(),
             idle: Idle::default(),
             waiting: WaitingRoom::default(),
             survey: Survey::default(),
@@ -72,7 +65,7 @@ impl Sweeper {
         }
         self.server.store.advance_frontier(now);
         self.sweep.run(&self.server, now.wall);
-        let has_more = self.memory.tend(&self.server, now.wall);
+        let has_more = memory::tend(&self.server, now.wall);
         self.idle.note_round(activity, has_more, now.monotonic);
     }
 }
