@@ -281,6 +281,9 @@ pub struct History {
     /// A region that was removed and added again, from its first write that had not arrived until all knew it again.
     #[serde(skip)]
     pub absence: Option<(RegionIndex, Range<Duration>)>,
+    /// A region that was cut off for good, from its first write that had not reached all others until the cut.
+    #[serde(skip)]
+    pub last_writes: Option<(RegionIndex, Range<Duration>)>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.

@@ -124,6 +124,7 @@ impl World {
         self.note(|| format!("{} is removed, and its writes since {from:?} may be lost", NAMES[place]));
         self.regions[place].is_removed = true;
         self.absence = (self.plan == Plan::Returns).then_some(from..self.now);
+        self.last_writes = (self.plan == Plan::Dies).then(|| self.oldest_lacking(place).unwrap_or(self.now)..self.now);
         self.removal = (self.plan == Plan::Returns).then_some(self.regions[place].injuries.len());
         self.regions[place].injuries.push(PossibleLoss { from, until: None, whole: false });
     }

@@ -164,6 +164,8 @@ pub struct World {
     joined: Option<Duration>,
     /// From its removal until the others knew it again, if it returns.
     absence: Option<std::ops::Range<Duration>>,
+    /// From its first write that had not reached all others until its death, if it dies.
+    last_writes: Option<std::ops::Range<Duration>>,
     /// The index of the loss that its removal may cause, while some of its writes still arrive.
     removal: Option<usize>,
 }
@@ -344,6 +346,7 @@ impl World {
             steps_done: 0,
             joined: None,
             absence: None,
+            last_writes: None,
             removal: None,
             regions,
             journal,

@@ -283,6 +283,7 @@ impl World {
             skips_replicas: self.journal.skips_replicas,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
             absence: regions().last().zip(self.absence.clone()).map(|((place, _), time)| (place, time)),
+            last_writes: regions().last().zip(self.last_writes.clone()).map(|((place, _), time)| (place, time)),
             joined: regions().last().zip(self.joined).map(|((place, _), at)| (place, at)),
             refused_news: regions().map(|(place, region)| (place, region.reasons.refused_news)).collect(),
             losses: regions().flat_map(|(place, region)| losses(place, region)).collect(),
