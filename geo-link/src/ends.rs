@@ -80,12 +80,17 @@ impl Local<'_> {
     fn now(&self) -> Now {
         self.clock.now()
     }
+
+    /// Only a node with a crew has cores to spare for pumps.
+    fn pipe<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(&self, stream: S, frame_bytes_max: usize) -> Pipe<S> {
+        Pipe::new(stream, frame_bytes_max).pumping(self.store.crew().is_some())
+    }
 }
 
 /// A [`Source`] that knows how to reach its consumer.
 pub trait Dialler: Source {
     /// The connection to the consumer.
-    type Stream: AsyncRead + AsyncWrite + Unpin + Send;
+    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
     /// Connects to the consumer, and prepares the sender for the greeting. The future may be dropped at any await.
     fn connect(&mut self, sender: &mut Sender) -> impl Future<Output = Result<Self::Stream, Disconnect>> + Send;
@@ -132,7 +137,7 @@ async fn serve<D: Dialler>(
     at: Local<'_>,
     ending: &CancellationToken,
 ) -> Disconnect {
-    let mut pipe = Pipe::new(stream, GREETING_BYTES_MAX);
+    let mut pipe = at.pipe(stream, GREETING_BYTES_MAX);
     let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
     let mut alarm = Alarm::default();
     end.handle_connected(at.now());
@@ -161,7 +166,7 @@ async fn serve<D: Dialler>(
 /// Waits until the end has something to do. The future may be dropped at any await.
 async fn rest<S>(end: &mut SendingEnd, pipe: &mut Pipe<S>, alarm: &mut Alarm, at: Local<'_>) -> io::Result<()>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     // What is ready leaves before the log is searched.
     if poll_fn(|cx| Poll::Ready(pipe.poll_turn(cx, true))).await?.is_ready() {
@@ -201,14 +206,14 @@ pub trait Listener: Sink {
 }
 
 /// Receives a stream into `sink` until it ends or `ending` is cancelled.
-pub async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
+pub async fn receive<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     sink: &mut impl Listener,
     receiver: Receiver,
     stream: S,
     at: Local<'_>,
     ending: &CancellationToken,
 ) {
-    let (mut end, mut pipe) = (ReceivingEnd::new(receiver), Pipe::new(stream, SMALL_FRAME_BYTES_MAX));
+    let (mut end, mut pipe) = (ReceivingEnd::new(receiver), at.pipe(stream, SMALL_FRAME_BYTES_MAX));
     let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
     let lost: Disconnect = loop {
         let (inbox, out) = pipe.buffers();

@@ -33,7 +33,7 @@ use crate::{
 
 /// Serves one connection until it ends. `names` are the regions in the peer's certificate. The connection is for
 /// `slots`; `None` means all.
-pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     region: &Region,
     names: Vec<String>,
     slots: Option<SlotSet>,

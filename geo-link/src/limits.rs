@@ -16,6 +16,17 @@ pub const OUTBOX_BYTES_MAX: usize = 256 * 1024;
 /// The space that is reserved for each read from a socket, in bytes: a few TLS records.
 pub const READ_BYTES: usize = 64 * 1024;
 
+/// A connection is busy, and gets a thread of its own, if it moves so many bytes in so much time. They take about a
+/// hundredth of a core.
+pub(crate) const PUMP_BYTES_MIN: usize = 1024 * 1024;
+pub(crate) const PUMP_SPAN: Duration = Duration::from_millis(100);
+
+/// The buffers that wait between such a thread and the stream's task, in each direction. Policy: the producer waits.
+pub(crate) const PUMP_BUFFERS_MAX: usize = 2;
+
+/// The empty buffers that it keeps. Policy: a further one is freed.
+pub(crate) const PUMP_SPARES_MAX: usize = 4;
+
 /// The largest capacity, in bytes, that an outbox keeps. One that a very large batch has grown beyond it is freed.
 pub const OUTBOX_BYTES_KEPT: usize = 4 * 1024 * 1024;
 

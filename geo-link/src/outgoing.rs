@@ -36,7 +36,7 @@ use crate::{
 /// Connects to a peer.
 pub trait Connect {
     /// The connection to the peer.
-    type Stream: AsyncRead + AsyncWrite + Unpin + Send;
+    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
     /// Why the peer cannot be reached.
     type Error: std::fmt::Display + Send;
 

@@ -74,7 +74,7 @@ impl Streams {
     /// `ending` is cancelled. `from` is the region at the other end, `through` the address of the gateway in between.
     pub async fn receive<S>(&self, from: &str, slots: SlotSet, stream: S, through: &str, ending: &CancellationToken)
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let names = vec![from.to_owned()];
         incoming::serve(&self.region, names, Some(slots), stream, through, ending, &self.turned_away).await;

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// Serves one connection until it ends. `names` are the regions in the peer's certificate.
-pub(super) async fn serve<N: Nodes, S: AsyncRead + AsyncWrite + Unpin>(
+pub(super) async fn serve<N: Nodes, S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     splitter: &Splitter<N>,
     names: Vec<String>,
     stream: S,
@@ -69,7 +69,7 @@ struct Accepted {
     replaced: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
+impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin + Send + 'static> LinkStream<'a, N, S> {
     fn new(splitter: &'a Splitter<N>, names: Vec<String>, stream: S) -> Self {
         Self {
             splitter,
@@ -350,7 +350,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
 /// The connections to owners, by branch.
 struct Pipes<S>(BTreeMap<BranchId, Pipe<S>>);
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Pipes<S> {
     /// Does all work for a branch that is possible without waiting.
     fn work(&mut self, now: Now, branch: BranchId, split: &mut Split) -> Result<(), BranchEnd> {
         let Some(pipe) = self.0.get_mut(&branch) else { return Ok(()) };
@@ -388,7 +388,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
 }
 
 /// Sends the last message and closes a connection.
-async fn farewell<S: AsyncRead + AsyncWrite + Unpin>(mut pipe: Pipe<S>, last_words: Vec<u8>) {
+async fn farewell<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(mut pipe: Pipe<S>, last_words: Vec<u8>) {
     pipe.out().extend_from_slice(&last_words);
     pipe.end(false, FAREWELL).await;
 }

@@ -14,6 +14,7 @@
 
 use std::{collections::VecDeque, mem};
 
+use bytes::Bytes;
 use clock::{Origin, Time};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -245,7 +246,7 @@ pub(crate) struct Extras<'a> {
 pub(super) struct Standalone {
     pub(super) summary: Summary,
     pub(super) codec: u8,
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: Bytes,
 }
 
 impl Standalone {
@@ -257,7 +258,7 @@ impl Standalone {
         let length = bytes.len();
         let mut bytes = if codec == STORED { raw } else { compressed };
         bytes.truncate(length);
-        Self { summary, codec, bytes }
+        Self { summary, codec, bytes: bytes.into() }
     }
 }
 
@@ -352,6 +353,16 @@ impl Unpacker {
     /// # Errors
     /// [`Malformed`]; no more than `raw_bytes_max` was allocated.
     pub fn unpack(&mut self, payload: &[u8], raw_bytes_max: usize) -> Result<Batch, Malformed> {
+        self.unpack_in(&Bytes::new(), payload, raw_bytes_max)
+    }
+
+    /// As [`unpack`](Self::unpack). Unless `buffer` is empty, it has the payload, and sections share it.
+    pub(super) fn unpack_in(
+        &mut self,
+        buffer: &Bytes,
+        payload: &[u8],
+        raw_bytes_max: usize,
+    ) -> Result<Batch, Malformed> {
         let wire: Wire<'_> = read_payload("batch", payload)?;
         let Wire { version, epoch, sequence, round, .. } = wire;
         let summary = Summary::of_wire(wire.count, [wire.first, wire.last], wire.raw_bytes, wire.hash);
@@ -369,7 +380,7 @@ impl Unpacker {
         }
         self.fragments.extend_from_slice(fragment);
         let layout = summary.check(&raw)?;
-        let sections = Section::all_of_wire(&wire.sections.unwrap_or_default(), raw_bytes_max - raw_bytes)?;
+        let sections = Section::all_of_wire(&wire.sections.unwrap_or_default(), buffer, raw_bytes_max - raw_bytes)?;
         let envelope = Envelope {
             version,
             origin: read_origin(wire.origin)?,

@@ -313,12 +313,13 @@ impl ReceivingEnd {
             out.into_iter().for_each(|out| self.receiver.keep_alive(now, out));
             return self.apply(sink, now);
         }
+        let buffer = inbox.shared();
         if self.frames < FRAMES_PER_TURN
             && self.receiver.wants_frames()
             && let Some((kind, payload)) = inbox.next_frame()?
         {
             self.frames += 1;
-            self.receiver.handle_frame(now, kind, payload)?;
+            self.receiver.handle_frame_in(&buffer, now, kind, payload)?;
             return Ok(Next::Step);
         }
         self.frames = 0;

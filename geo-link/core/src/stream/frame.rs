@@ -6,7 +6,7 @@
 //!
 //! # Hostile peers
 //! A hostile peer can only get itself disconnected. The length is checked against a limit before a byte of the frame is
-//! read; the [`Inbox`] grows with the bytes that have arrived, not with those that were announced; texts, rows and
+//! read; the [`Inbox`](super::Inbox) grows with the bytes that have arrived, not with those that were announced; texts, rows and
 //! tables have their own limits; and arbitrary bytes decode to a message or to [`Malformed`], never to a panic.
 //!
 //! Batches are in `batch`.
@@ -125,7 +125,7 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
-    fn read(byte: u8) -> Result<Self, Malformed> {
+    pub(super) fn read(byte: u8) -> Result<Self, Malformed> {
         [
             Self::Hello,
             Self::Welcome,
@@ -449,75 +449,8 @@ pub fn put_bye(out: &mut Vec<u8>) {
     put_frame(out, FrameKind::Bye, |_| ());
 }
 
-/// Received bytes, divided into frames.
-#[derive(Debug)]
-pub struct Inbox {
-    bytes: Vec<u8>,
-    /// The start of the first frame that was not taken yet.
-    start: usize,
-    frame_bytes_max: usize,
-}
-
-impl Inbox {
-    /// Creates an inbox that accepts frames of up to `frame_bytes_max` bytes.
-    pub const fn new(frame_bytes_max: usize) -> Self {
-        Self { bytes: Vec::new(), start: 0, frame_bytes_max }
-    }
-
-    /// Changes the limit for following frames to `frame_bytes_max` bytes.
-    pub const fn allow(&mut self, frame_bytes_max: usize) {
-        self.frame_bytes_max = frame_bytes_max;
-    }
-
-    /// Returns the buffer, to which the shell appends what it reads. Frames that were taken are removed first.
-    pub fn buffer(&mut self) -> &mut Vec<u8> {
-        if self.start > 0 {
-            self.bytes.drain(..self.start);
-            self.start = 0;
-        }
-        if self.bytes.is_empty() && self.bytes.capacity() > crate::limits::BUFFER_BYTES_KEPT {
-            self.bytes = Vec::new();
-        }
-        &mut self.bytes
-    }
-
-    /// Returns whether a whole frame is waiting, or one that is too long.
-    pub fn has_frame(&self) -> bool {
-        let waiting = &self.bytes[self.start..];
-        waiting.split_first_chunk::<LENGTH_BYTES>().is_some_and(|(length, rest)| {
-            let length = u32::from_be_bytes(*length) as usize;
-            rest.len() >= length || length > self.frame_bytes_max
-        })
-    }
-
-    /// Takes the next complete frame. Returns its kind and its payload.
-    ///
-    /// # Errors
-    /// [`Malformed`] if the frame announces more bytes than allowed, or has an unknown kind.
-    pub fn next_frame(&mut self) -> Result<Option<(FrameKind, &[u8])>, Malformed> {
-        let waiting = &self.bytes[self.start..];
-        let Some((length, rest)) = waiting.split_first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
-        let length = u32::from_be_bytes(*length) as usize;
-        if length > self.frame_bytes_max {
-            return Err(Malformed::FrameTooLong(length, self.frame_bytes_max));
-        }
-        let kind = match rest.first() {
-            // An unknown kind is reported at once, without waiting for the rest of the frame.
-            Some(kind) if length > 0 => FrameKind::read(*kind)?,
-            _ if length == 0 => return Err(Malformed::EmptyFrame),
-            _ => return Ok(None),
-        };
-        if rest.len() < length {
-            return Ok(None);
-        }
-        let payload = self.start + LENGTH_BYTES + 1..self.start + LENGTH_BYTES + length;
-        self.start = payload.end;
-        Ok(Some((kind, &self.bytes[payload])))
-    }
-}
-
 /// The size of the length field of a frame.
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 
 fn cap(bytes: usize) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX)

@@ -11,8 +11,9 @@ use proptest::{
     prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest},
 };
 
-use super::{Ack, Echo, FrameKind, Hello, Inbox, Malformed, Refusal, Want, Welcome};
+use super::{Ack, Echo, FrameKind, Hello, Malformed, Refusal, Want, Welcome};
 use crate::limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION};
+use crate::stream::Inbox;
 
 fn origin() -> impl Strategy<Value = Origin> {
     (1..64_u8, 0..1_024_u16)

@@ -29,6 +29,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use clock::{Now, Origin, RegionId, Time, too_far_ahead};
 use node_store::{FeedItem, Fill, Seen};
 
@@ -502,6 +503,17 @@ impl Receiver {
     /// # Errors
     /// [`Malformed`]; the caller must close the connection.
     pub fn handle_frame(&mut self, now: Now, kind: FrameKind, payload: &[u8]) -> Result<(), Malformed> {
+        self.handle_frame_in(&Bytes::new(), now, kind, payload)
+    }
+
+    /// As [`handle_frame`](Self::handle_frame). Unless `buffer` is empty, it has the payload, and sections share it.
+    pub(super) fn handle_frame_in(
+        &mut self,
+        buffer: &Bytes,
+        now: Now,
+        kind: FrameKind,
+        payload: &[u8],
+    ) -> Result<(), Malformed> {
         self.silence.hear(now.monotonic);
         match kind {
             FrameKind::Hello if self.phase == Phase::Greeting => {
@@ -512,7 +524,7 @@ impl Receiver {
                 self.events.push_back(ReceiverEvent::Greeted(hello));
             }
             FrameKind::Batch if matches!(self.phase, Phase::Waiting | Phase::Streaming) => {
-                self.handle_batch(now, payload)?;
+                self.handle_batch(buffer, now, payload)?;
             }
             FrameKind::Ask if matches!(self.phase, Phase::Waiting | Phase::Streaming) => {
                 self.events.push_back(ReceiverEvent::Asked);
@@ -644,8 +656,8 @@ impl Receiver {
         self.version().is_some_and(reads_base)
     }
 
-    fn handle_batch(&mut self, now: Now, payload: &[u8]) -> Result<(), Malformed> {
-        let batch = self.unpacker.unpack(payload, self.options.frame_bytes_max)?;
+    fn handle_batch(&mut self, buffer: &Bytes, now: Now, payload: &[u8]) -> Result<(), Malformed> {
+        let batch = self.unpacker.unpack_in(buffer, payload, self.options.frame_bytes_max)?;
         let envelope = &batch.envelope;
         let expected = self.sequence + 1;
         let greeted = self.hello.as_ref().map(|hello| (hello.version, hello.origin, hello.epoch));

@@ -3,6 +3,7 @@
 //! The sections of a batch have no slot in common. So several threads can fill, compress, open and apply them at once,
 //! and a gateway can pass one on without opening it.
 
+use bytes::Bytes;
 use node_protocol::slot::SlotRange;
 use node_store::FeedItem;
 use serde::{Deserialize, Serialize};
@@ -94,8 +95,13 @@ impl Section {
         }
     }
 
-    /// Reads the sections of a batch. Their slots ascend, and together they may have `raw_bytes_max`.
-    pub(super) fn all_of_wire(all: &[SectionWire<'_>], mut raw_bytes_max: usize) -> Result<Vec<Self>, Malformed> {
+    /// Reads the sections of a batch. Their slots ascend, and together they may have `raw_bytes_max`. They are
+    /// copied unless they lie in a `buffer`.
+    pub(super) fn all_of_wire(
+        all: &[SectionWire<'_>],
+        buffer: &Bytes,
+        mut raw_bytes_max: usize,
+    ) -> Result<Vec<Self>, Malformed> {
         let mut next = 0;
         let read = |wire: &SectionWire<'_>| {
             let numbers = wire.first_slot..wire.last_slot.saturating_add(1);
@@ -105,7 +111,8 @@ impl Section {
                 return Err(Malformed::RawLength(summary.raw_bytes));
             }
             (next, raw_bytes_max) = (numbers.end, raw_bytes_max - summary.raw_bytes);
-            Ok(Self { slots, body: Standalone { summary, codec: wire.codec, bytes: wire.body.to_vec() } })
+            let bytes = if buffer.is_empty() { Bytes::copy_from_slice(wire.body) } else { buffer.slice_ref(wire.body) };
+            Ok(Self { slots, body: Standalone { summary, codec: wire.codec, bytes } })
         };
         all.iter().map(read).collect()
     }
