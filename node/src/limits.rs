@@ -109,9 +109,6 @@ pub const SCRIPT_PROBATION_RUNS: u8 = 16;
 /// get the change later.
 pub const SETTLE_MAX: Duration = Duration::from_secs(3);
 
-/// How often a worker frees the scripts and libraries that were removed.
-pub const SCRIPT_TEND_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Scripts that a worker keeps compiled. Policy: it forgets all, and compiles them again when they are called.
 pub const SCRIPTS_PER_WORKER: usize = 4_096;
 

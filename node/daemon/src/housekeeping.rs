@@ -101,6 +101,7 @@ impl Housekeeping {
         self.server.store.settings().set_keeps_expired(self.server.pause.scope() != Paused::Nothing);
         self.measure(now.monotonic);
         self.keep_texts();
+        self.server.announce_script_removals();
         let is_due = now.monotonic.saturating_sub(self.certificates_at) >= CERTIFICATES_INTERVAL;
         if self.server.renew_certificates.swap(false, Relaxed) || is_due {
             self.certificates_at = now.monotonic;

@@ -33,6 +33,7 @@ use node_store::{
     turns::{PendingTurns, Turns},
 };
 use tokio::{
+    sync::watch,
     task::yield_now,
     time::{sleep, timeout},
 };
@@ -97,6 +98,8 @@ pub struct Server {
     /// The state of CLIENT PAUSE.
     pub pause: Pause,
     pub(crate) scripts: Scripts,
+    /// The versions of the scripts and of the libraries. Each change makes the workers free what was removed.
+    pub(crate) script_removals: watch::Sender<[u64; 2]>,
     /// The exchange of two databases that is under way.
     pub(crate) swap: Swap,
     /// The copies of the data on disk.
@@ -216,6 +219,7 @@ impl Server {
             latency: LatencyMonitor::default(),
             pause: Pause::default(),
             scripts: Scripts::default(),
+            script_removals: watch::Sender::default(),
             swap: Swap::default(),
             snapshots: Snapshots::default(),
             functions: Functions::default(),
@@ -241,6 +245,12 @@ impl Server {
             regions,
             address,
         }
+    }
+
+    /// Wakes the workers if scripts or libraries may have been removed since the last call.
+    pub fn announce_script_removals(&self) {
+        let present = [self.scripts.generation(), self.functions.version()];
+        self.script_removals.send_if_modified(|known| std::mem::replace(known, present) != present);
     }
 
     /// Returns whether SWAPDB is being carried out.

@@ -27,11 +27,7 @@ use super::{
     requests::{Next, Requests},
     worker::Worker,
 };
-use crate::{
-    limits::{SCRIPT_POLL, SCRIPT_TEND_INTERVAL},
-    parts::tracking,
-    server::Server,
-};
+use crate::{limits::SCRIPT_POLL, parts::tracking, server::Server};
 
 /// The way to the worker. It ends when all of these are dropped.
 #[derive(Clone)]
@@ -69,16 +65,19 @@ impl Jobs {
     /// # Errors
     /// If there is no runtime.
     pub fn run(mut self, server: Arc<Server>, index: usize) -> io::Result<()> {
+        let mut removals = server.script_removals.subscribe();
         let worker = Worker::for_long_scripts(server, index);
         Builder::new_current_thread().enable_time().build_local(LocalOptions::default())?.block_on(async {
             loop {
                 while worker.server.swap.is_running() && self.0.is_empty() {
                     worker.swap_some();
                 }
-                match timeout(SCRIPT_TEND_INTERVAL, self.0.recv()).await {
-                    Ok(Some(job)) => worker.do_job(job).await,
-                    Ok(None) => return Ok(()),
-                    Err(_) => worker.tend_scripts(),
+                tokio::select! {
+                    job = self.0.recv() => match job {
+                        Some(job) => worker.do_job(job).await,
+                        None => return Ok(()),
+                    },
+                    Ok(()) = removals.changed() => worker.tend_scripts(),
                 }
             }
         })

@@ -18,7 +18,7 @@ use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{Semaphore, mpsc},
     task::{JoinError, JoinSet},
-    time::{MissedTickBehavior, interval, timeout},
+    time::timeout,
 };
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
@@ -34,10 +34,7 @@ use super::{
     tls,
 };
 use crate::{
-    limits::{
-        DRAIN_MAX, EVENT_INTERVAL, OUTPUT_FLUSH_BYTES, OUTPUT_KEPT_BYTES, OUTPUTS_KEPT, READ_BYTES,
-        SCRIPT_TEND_INTERVAL,
-    },
+    limits::{DRAIN_MAX, EVENT_INTERVAL, OUTPUT_FLUSH_BYTES, OUTPUT_KEPT_BYTES, OUTPUTS_KEPT, READ_BYTES},
     parts::stats::{
         WorkerStats, {self},
     },
@@ -175,11 +172,10 @@ impl Worker {
             fences.spawn_local(self.clone().run_fences());
             copier.spawn_local(self.clone().relay_invalidations());
         }
-        let mut tending = interval(SCRIPT_TEND_INTERVAL);
-        tending.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut removals = self.server.script_removals.subscribe();
         loop {
             tokio::select! {
-                _ = tending.tick() => self.tend_scripts(),
+                Ok(()) = removals.changed() => self.tend_scripts(),
                 arrival = arrivals.recv() => match arrival {
                     Some(arrival) => drop(connections.spawn_local(connect(self.clone(), arrival))),
                     None => break,
