@@ -16,8 +16,12 @@ pub const PROBLEMS: usize = 50;
 
 /// The worker threads of a node, and the threads that carry the streams of a gateway.
 pub const WORKERS: RangeInclusive<u16> = 1..=1_024;
-/// Stripes of a node. A set of stripes is a 64-bit mask in the core.
-pub const STRIPES: RangeInclusive<u32> = 1..=64;
+/// Stripes of a node.
+pub const STRIPES: RangeInclusive<u32> = 1..=256;
+/// Unless their number is set, a node has at least so many stripes, and so many for each worker.
+pub const USUAL_STRIPES: u32 = 64;
+/// See [`USUAL_STRIPES`].
+pub const STRIPES_PER_WORKER: u32 = 4;
 /// Length of the log's ring, in records.
 pub const LOG_RECORDS: RangeInclusive<u64> = 1_024..=1 << 32;
 /// Keys sampled per eviction, as in Redis.

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Allowance, Announced, Listen, Offset, PeerAddress, PeerAddresses, Prefix, RegionName, Report, Secret, Size,
-    Threshold,
+    Threshold, limits,
     values::{duration, region_id},
 };
 
@@ -72,6 +72,12 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns the number of stripes: the configured one, or one that fits the workers.
+    pub fn stripe_count(&self) -> usize {
+        let wanted = (limits::STRIPES_PER_WORKER * self.node.worker_count() as u32).next_power_of_two();
+        self.memory.stripes.unwrap_or(wanted.clamp(limits::USUAL_STRIPES, *limits::STRIPES.end())) as usize
+    }
+
     /// Loads and checks a file, without environment and flags. Relative paths in the file are relative to its folder.
     ///
     /// # Errors
@@ -304,8 +310,8 @@ pub struct Memory {
     pub tombstone_budget: Size,
     /// The length of the log's ring for the whole node, in records.
     pub log_records: u64,
-    /// The number of stripes, a power of two.
-    pub stripes: u32,
+    /// The number of stripes, a power of two. See [`NodeConfig::stripe_count`].
+    pub stripes: Option<u32>,
 }
 
 impl Default for Memory {
@@ -320,7 +326,7 @@ impl Default for Memory {
             lfu_decay_time: Duration::from_secs(60),
             tombstone_budget: Size::mib(64),
             log_records: 1 << 20,
-            stripes: 64,
+            stripes: None,
         }
     }
 }
@@ -826,5 +832,15 @@ mod tests {
             fs::write(&file, unusable).unwrap();
             assert!(auth.password().is_err(), "{unusable:?}");
         }
+    }
+
+    #[test]
+    fn stripes_grow_with_the_workers_unless_they_are_set() {
+        let count = |workers: u16, memory: &str| {
+            let text = format!("[node]\nworkers = {workers}\n[memory]\n{memory}");
+            NodeConfig::parse("x.toml", &text).unwrap().stripe_count()
+        };
+        assert_eq!([1, 16, 17, 64, 1_024].map(|workers| count(workers, "")), [64, 64, 128, 256, 256]);
+        assert_eq!([count(64, "stripes = 8"), count(1, "stripes = 256")], [8, 256]);
     }
 }

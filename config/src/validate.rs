@@ -140,17 +140,18 @@ fn check_limits(section: &Limits, problems: &mut Problems) {
 fn check_memory(section: &Memory, problems: &mut Problems) {
     within("memory.maxmemory_samples", section.maxmemory_samples, &limits::MAXMEMORY_SAMPLES, problems);
     within("memory.log_records", section.log_records, &limits::LOG_RECORDS, problems);
-    within("memory.stripes", section.stripes, &limits::STRIPES, problems);
-    problems.require(section.stripes.is_power_of_two() || section.stripes == 0, || {
-        let higher = section.stripes.checked_next_power_of_two().unwrap_or(*limits::STRIPES.end());
+    let stripes = section.stripes.unwrap_or(limits::USUAL_STRIPES);
+    within("memory.stripes", stripes, &limits::STRIPES, problems);
+    problems.require(stripes.is_power_of_two() || stripes == 0, || {
+        let higher = stripes.checked_next_power_of_two().unwrap_or(*limits::STRIPES.end());
         Problem::new("`memory.stripes` is not a power of two")
             .at("memory.stripes")
             .label(format!("the nearest are {} and {higher}", higher / 2))
     });
-    problems.require(section.log_records >= u64::from(section.stripes), || {
+    problems.require(section.log_records >= u64::from(stripes), || {
         Problem::new("`memory.log_records` leaves a stripe without a log")
             .at("memory.log_records")
-            .label(format!("must be at least `memory.stripes`, which is {}", section.stripes))
+            .label(format!("must be at least `memory.stripes`, which is {stripes}"))
     });
     let decay = section.lfu_decay_time;
     let minutes = decay.as_secs() / limits::LFU_DECAY_UNIT.as_secs();

@@ -50,7 +50,7 @@ fn settings_apply_to_the_regions_that_they_name() {
     let plan = plan(&[&args[..], &["--clock-offset=ap-south=-2s"]].concat()).unwrap();
     let budgets = [0, 1, 2].map(|index| config(&plan, index).memory.tombstone_budget.as_u64());
     assert_eq!(budgets, [64 << 20, 4 << 10, 64 << 20]);
-    assert_eq!([0, 1, 2].map(|index| config(&plan, index).memory.stripes), [16; 3]);
+    assert_eq!([0, 1, 2].map(|index| config(&plan, index).memory.stripes), [Some(16); 3]);
     assert_eq!([0, 2].map(|index| config(&plan, index).clock.offset.as_nanos()), [0, -2_000_000_000]);
 }
 

@@ -28,7 +28,10 @@ use node_protocol::{
     command_table::{Command, CommandId, Flags, Group, Rejection},
     resp::{Args, ArgsBuf, Reply, request::is_http},
 };
-use node_store::keyspace::{Keyspace, KnownKey};
+use node_store::{
+    StripeSet,
+    keyspace::{Keyspace, KnownKey},
+};
 
 use super::{
     call,
@@ -448,7 +451,7 @@ impl Worker {
         let may_evict = (is_script || command.is(Flags::DENYOOM)) && self.server.store.is_full();
         let stays = is_script && command::stays_with_its_keys(self, command, args);
         let needs_all = may_evict || transaction::may_touch_any_key(command) && !stays;
-        let stripes = if needs_all { u64::MAX } else { keyspace.stripes_of(command.keys_of(args)) };
+        let stripes = if needs_all { StripeSet::ALL } else { keyspace.stripes_of(command.keys_of(args)) };
         let busy_after = Duration::from_millis(self.server.parameters.busy_ms.load(Relaxed));
         Some(match self.server.scripts.obstacle(stripes, now.monotonic, busy_after)? {
             Obstacle::Wait => delayed(session, Reason::Script),

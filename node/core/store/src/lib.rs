@@ -21,6 +21,7 @@
 //! limits      every limit, and what happens when it is reached
 //! atomics     the atomics of hand-written concurrent code
 //! cpu         prefetching and comparing, with the instructions of the processor
+//! stripe_set  sets of stripes
 //! crew        the threads that a shell lends
 //! prefix_map  which of several prefixes a key begins with
 //! turns       which workers may still write by a former routing
@@ -73,6 +74,7 @@ mod progress;
 mod records;
 mod settings;
 mod stripe;
+mod stripe_set;
 mod ticks;
 mod tracking;
 pub mod turns;
@@ -104,6 +106,7 @@ pub use self::{
         Ahead, Asking, Computed, EditError, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept,
         Taken,
     },
+    stripe_set::{SharedStripeSet, StripeSet},
     tracking::{Invalidation, Listener, NotedKey},
     waiters::{Line, Ticket, Waiters},
 };

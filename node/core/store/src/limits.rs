@@ -132,8 +132,17 @@ pub const EVICTION_POOL: usize = 16;
 /// Entries that one eviction may visit before it releases the lock; the next eviction continues where it stopped.
 pub const EVICTION_VISITS_MAX: usize = 256;
 
-/// The greatest number of stripes of a node: a set of stripes is a 64-bit mask.
-pub const STRIPES_MAX: usize = 64;
+/// The most values that are evicted in one hold of a stripe, to spare the shared totals. Policy: the next hold continues.
+pub const EVICTIONS_PER_HOLD: usize = 64;
+
+/// The most by which the shared totals may miss the memory of a stripe, in bytes. All stripes together stay within one
+/// part in so many of the memory limit, and of the budget for tombstones.
+pub const SLACK_BYTES_MAX: usize = 4_096;
+/// See [`SLACK_BYTES_MAX`].
+pub const SLACK_SHARES: usize = 256;
+
+/// The greatest number of stripes of a node.
+pub const STRIPES_MAX: usize = 256;
 
 /// Tokens that may be joined: one from each primary of a large region. More are refused.
 pub const TOKEN_PAIRS_MAX: usize = 1_024;

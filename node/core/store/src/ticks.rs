@@ -10,6 +10,8 @@ use std::sync::{
 
 use clock::Time;
 
+use crate::cpu::Apart;
+
 /// The ticks while as many bytes are evicted as the limit allows.
 const TICKS_PER_TURNOVER: usize = 1_024;
 
@@ -26,7 +28,7 @@ const VALUES_PER_CROWDED_SAMPLE: usize = 4;
 /// The minutes that LFU counts in addition to the real ones. Races between workers only lose a few samples.
 #[derive(Debug, Default)]
 pub(crate) struct Ageing {
-    minutes: AtomicU32,
+    minutes: Apart<AtomicU32>,
     /// The samples since the last one without a use.
     used_in_a_row: AtomicUsize,
     /// The samples of a crowded cache in this minute.
@@ -70,7 +72,7 @@ pub(crate) struct UseClock {
     /// The ticks that evictions have caused.
     ahead: AtomicU64,
     /// The bytes that were evicted since the last of them.
-    evicted: AtomicUsize,
+    evicted: Apart<AtomicUsize>,
     /// The seconds with such ticks, each with `ahead` at its start.
     past: Mutex<Vec<(u64, u64)>>,
 }

@@ -43,7 +43,7 @@ fn start(dir: &Path, redis: SocketAddr, bus: SocketAddr) -> (Node, SocketAddr) {
     config.node.workers = Some(1);
     config.cluster.listen = Listen::At(bus);
     config.cluster.proxy = Listen::At(([127, 0, 0, 1], 0).into());
-    config.memory.stripes = 8;
+    config.memory.stripes = Some(8);
     let node = Node::start(config, None).expect("a node starts on free ports");
     let redis = node.addresses().redis.expect("the node listens for clients");
     (node, redis)

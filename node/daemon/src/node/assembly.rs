@@ -320,13 +320,14 @@ fn build_store(
         origin: if config.cluster.listen.is_on() || loads { unborn } else { incarnation.origin },
         start: incarnation.birth,
         peers: regions.all().iter().map(|peer| peer.id).collect(),
-        stripes: config.memory.stripes as usize,
+        stripes: config.stripe_count(),
         log_records: memory::log_records(&config.memory) as usize,
         hash_seed: rand::random(),
     });
     store.note_removed(regions.changes().removed());
     if let Some(pool) = Pool::of(config.node.worker_count().min(store.stripes())) {
         store.set_crew(pool);
+        store.allow_slack();
     }
     if !config.cluster.listen.is_on() && !config.gateway.listen.is_on() {
         store.shorten_log(memory::LOG_RECORDS_MIN as usize);

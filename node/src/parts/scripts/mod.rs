@@ -32,6 +32,7 @@ use std::{
     time::Duration,
 };
 
+use node_store::{SharedStripeSet, StripeSet};
 use script::{Script, ScriptError};
 use tokio::{sync::Notify, time::timeout};
 
@@ -60,8 +61,8 @@ pub(crate) struct Scripts {
 #[derive(Debug, Default)]
 struct Long {
     runs: Vec<Arc<LongRun>>,
-    /// The stripes of the request that runs aside, as bits.
-    reserved: u64,
+    /// The stripes of the request that runs aside.
+    reserved: StripeSet,
 }
 
 /// Reserves stripes until it is dropped.
@@ -69,7 +70,7 @@ pub(crate) struct Reservation<'s>(&'s Scripts);
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.0.narrow_reservation(0);
+        self.0.narrow_reservation(StripeSet::NONE);
     }
 }
 
@@ -201,8 +202,8 @@ pub(crate) struct LongRun {
     pub(crate) request: Vec<Vec<u8>>,
     /// The name of the function; `None` for a script.
     pub(crate) function: Option<String>,
-    /// The stripes that it holds, as bits.
-    pub(crate) stripes: AtomicU64,
+    /// The stripes that it holds.
+    pub(crate) stripes: SharedStripeSet,
     pub(crate) has_written: AtomicBool,
     pub(crate) is_killed: AtomicBool,
     /// Whether it waits for further stripes.
@@ -255,13 +256,13 @@ impl Scripts {
 
     /// Reserves all stripes for the request that is about to run aside.
     pub(crate) fn reserve(&self) -> Reservation<'_> {
-        self.change_long(|long| long.reserved = u64::MAX);
+        self.change_long(|long| long.reserved = StripeSet::ALL);
         Reservation(self)
     }
 
     /// Gives up the reservation of all stripes but these.
-    pub(crate) fn narrow_reservation(&self, stripes: u64) {
-        self.change_long(|long| long.reserved &= stripes);
+    pub(crate) fn narrow_reservation(&self, stripes: StripeSet) {
+        self.change_long(|long| long.reserved = long.reserved.and(stripes));
         self.released.notify_waiters();
     }
 
@@ -273,20 +274,20 @@ impl Scripts {
     fn change_long(&self, change: impl FnOnce(&mut Long)) {
         let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut long);
-        self.is_any_long.store(long.reserved != 0 || !long.runs.is_empty(), Relaxed);
+        self.is_any_long.store(!long.reserved.is_empty() || !long.runs.is_empty(), Relaxed);
     }
 
     /// Returns whether a long script that waits for nothing holds one of these stripes.
-    pub(crate) fn is_working_in(&self, stripes: u64) -> bool {
-        self.long().iter().any(|run| run.stripes.load(Relaxed) & stripes != 0 && !run.waits.load(Relaxed))
+    pub(crate) fn is_working_in(&self, stripes: StripeSet) -> bool {
+        self.long().iter().any(|run| run.stripes.load().meets(stripes) && !run.waits.load(Relaxed))
     }
 
     /// Returns what a request for these stripes has to do while a script holds one of them.
-    pub(crate) fn obstacle(&self, stripes: u64, now: Duration, busy_after: Duration) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, stripes: StripeSet, now: Duration, busy_after: Duration) -> Option<Obstacle> {
         let long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(run) = long.runs.iter().find(|run| run.stripes.load(Relaxed) & stripes != 0) else {
+        let Some(run) = long.runs.iter().find(|run| run.stripes.load().meets(stripes)) else {
             // The reserving request may wait for a long run elsewhere, and must not hold up more than that does.
-            let is_reserved = long.reserved & stripes != 0 && long.runs.is_empty();
+            let is_reserved = long.reserved.meets(stripes) && long.runs.is_empty();
             self.has_delayed.fetch_or(is_reserved, Relaxed);
             return is_reserved.then_some(Obstacle::Wait);
         };

@@ -33,6 +33,8 @@ pub(super) struct Evictor {
     random: Random,
     /// The version of the policy that it follows.
     policy_version: u32,
+    /// The bytes of evicted values that the clock of LRU does not know of.
+    evicted: usize,
 }
 
 impl Evictor {
@@ -41,7 +43,7 @@ impl Evictor {
         let first = slots.first.number();
         let stripe = usize::from(first) / slots.count();
         let (pool, queues) = (Pool::new(order.scores.clone(), stripe), Queues::new(order, stripe));
-        Self { pool, queues, random: Random::new(u64::from(first) + 1), policy_version: 0 }
+        Self { pool, queues, random: Random::new(u64::from(first) + 1), policy_version: 0, evicted: 0 }
     }
 
     /// Chooses a value by the current policy. If the caller `insists`, it has tried for long, and any value will do.
@@ -63,6 +65,14 @@ impl Evictor {
     #[inline]
     pub(super) fn touched(&mut self, bits: u32, now: Time, settings: &Settings) -> u32 {
         access::touched(bits, now, &mut self.random, settings)
+    }
+
+    /// Tells the clock of LRU about evictions, once they exceed the slack.
+    pub(super) fn note_eviction(&mut self, bytes: usize, now: Time, settings: &Settings) {
+        self.evicted += bytes;
+        if self.evicted > settings.slack() {
+            settings.use_clock.note_eviction(std::mem::take(&mut self.evicted), settings.max_memory(), now);
+        }
     }
 
     /// Notes a value that was written.

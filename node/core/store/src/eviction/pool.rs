@@ -21,7 +21,7 @@ use super::{
     values::{Choice, Eviction, Values},
 };
 use crate::{
-    limits::{EVICTION_POOL, EVICTION_VISITS_MAX, STRIPES_MAX},
+    limits::{EVICTION_POOL, EVICTION_VISITS_MAX},
     memory::{Bucket, Entry},
     records::{Address, KeyHash},
     settings::{EvictionPolicy, Settings},
@@ -53,15 +53,13 @@ struct Candidate {
 
 /// For each stripe, the score of its best candidate; zero without one. Each is only a hint.
 #[derive(Debug)]
-pub(crate) struct Scores([AtomicU64; STRIPES_MAX]);
-
-impl Default for Scores {
-    fn default() -> Self {
-        Self([const { AtomicU64::new(0) }; STRIPES_MAX])
-    }
-}
+pub(crate) struct Scores(Box<[AtomicU64]>);
 
 impl Scores {
+    pub(super) fn new(stripes: usize) -> Self {
+        Self((0..stripes).map(|_| AtomicU64::new(0)).collect())
+    }
+
     /// Returns the stripe with the best candidate. Of equal ones, it is the `preferred` stripe.
     pub(crate) fn best(&self, preferred: usize) -> usize {
         let scores = self.0.iter().map(|score| score.load(Relaxed)).enumerate();

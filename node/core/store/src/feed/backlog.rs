@@ -1,20 +1,22 @@
 //! What a feed has not sent yet: how much it is, and whether there is news to wake up for.
 
 use super::{Feed, Scope, lane::Lane};
-use crate::{atomics::Relaxed, memory::LogPosition, node::Store};
+use crate::{atomics::Relaxed, memory::LogPosition, node::Store, stripe_set::StripeSet};
 
 impl Feed {
-    /// Returns the stripes that have no record to send, with one bit for each. It locks none.
-    pub(super) fn quiet_stripes(&self, store: &Store) -> u64 {
-        self.lanes.iter().zip(&store.appended).rfold(0, |quiet, (lane, appended)| {
+    /// Returns the stripes that have no record to send. It locks none.
+    pub(super) fn quiet_stripes(&self, store: &Store) -> StripeSet {
+        let lanes = self.lanes.iter().zip(&store.appended).enumerate();
+        let quiet = lanes.filter(|(_, (lane, appended))| {
             let has_read_all = lane.position.distance(LogPosition::default()) >= appended.load(Relaxed);
-            quiet << 1 | u64::from(has_read_all && lane.only_tails() && lane.asked.is_empty())
-        })
+            has_read_all && lane.only_tails() && lane.asked.is_empty()
+        });
+        quiet.map(|(index, _)| index).collect()
     }
 
     /// Returns whether no stripe has a record to send.
     pub fn is_quiet(&self, store: &Store) -> bool {
-        self.quiet_stripes(store).count_ones() as usize == self.lanes.len()
+        self.quiet_stripes(store).len() == self.lanes.len()
     }
 
     /// Returns how many slots still wait for a scan.

@@ -5,17 +5,17 @@ use smallvec::SmallVec;
 
 use super::{Feed, Scope, lane::Lane};
 use crate::{
-    limits::STRIPES_MAX,
     node::{Store, prefetch_in},
     records::Address,
     stripe::Stripe,
+    stripe_set::StripeSet,
 };
 
 impl Feed {
     /// Prefetches for several stripes together, since a feed that keeps up finds few items in each.
-    pub(super) fn prefetch(&self, store: &Store, stripes: u64) {
-        let mut keys = SmallVec::<[Address; STRIPES_MAX]>::new();
-        for (index, lane) in self.lanes.iter().enumerate().filter(|(index, _)| stripes >> index & 1 == 1) {
+    pub(super) fn prefetch(&self, store: &Store, stripes: StripeSet) {
+        let mut keys = SmallVec::<[Address; 4 * PREFETCHED_KEYS]>::new();
+        for (index, lane) in self.lanes.iter().enumerate().filter(|(index, _)| stripes.contains(*index)) {
             let stripe = store.lock(index);
             if !lane.has_backlog(&stripe) {
                 keys.extend(lane.next_keys(&stripe, self.scope));

@@ -76,7 +76,7 @@ impl Feed {
         let mut lanes = mem::take(&mut self.lanes);
         let mut jobs: Vec<_> = lanes.iter_mut().enumerate().collect();
         jobs.rotate_left(self.turn);
-        jobs.retain(|(index, _)| pass.visited >> index & 1 == 1);
+        jobs.retain(|(index, _)| pass.visited.contains(*index));
         let (room, taken) =
             (bytes_max.saturating_mul(SECTION_BATCHES_PER_THREAD * crew.threads()), AtomicUsize::new(0));
         let [bytes_max, looks_max] = [room, FEED_LOOKS_PER_POLL * crew.threads()].map(|all| all / jobs.len().max(1));

@@ -15,6 +15,7 @@ use crate::{
     limits::FEED_LOOKS_PER_POLL,
     node::{HeldStripes, Store},
     progress::Matrix,
+    stripe_set::StripeSet,
 };
 
 /// What a walk over the stripes is for.
@@ -48,8 +49,8 @@ pub(super) struct Pass<'a> {
     pub(super) store: &'a Store,
     pub(super) now: Now,
     pub(super) walk: Walk,
-    /// The stripes to visit, with one bit for each.
-    pub(super) visited: u64,
+    /// The stripes to visit.
+    pub(super) visited: StripeSet,
     pub(super) needs_rounds: bool,
     matrix: Arc<Matrix>,
     /// How often the owned slots had changed at the start, if the feed is about those.
@@ -110,7 +111,8 @@ impl Feed {
             self.follow_reports(store.origin(), &matrix);
         }
         let (needs_rounds, owned_changes) = (self.needs_rounds(now), self.owned.as_ref().map(|_| owned_changes));
-        let visited = if walk == Walk::Records { self.stripes_with_records(store, needs_rounds) } else { u64::MAX };
+        let visited =
+            if walk == Walk::Records { self.stripes_with_records(store, needs_rounds) } else { StripeSet::ALL };
         let pass = &Pass {
             store,
             now,
@@ -143,12 +145,12 @@ impl Feed {
         locking: Locking,
         emit: &mut Emit<'_>,
     ) -> bool {
-        self.prefetch(store, if walk == Walk::Records { visited } else { visited & !self.quiet_stripes(store) });
+        self.prefetch(store, if walk == Walk::Records { visited } else { visited.without(self.quiet_stripes(store)) });
         let context = pass.context(&self.relay, self.slots.as_deref(), &self.covers);
         let (mut idle, mut is_level, mut looks, mut claims) = (0, walk == Walk::Records, 0, Claims::new());
         let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));
         while idle < self.lanes.len() {
-            if visited >> self.turn & 1 == 0 {
+            if !visited.contains(self.turn) {
                 (idle, self.turn) = (idle + 1, (self.turn + 1) % self.lanes.len());
                 continue;
             }
@@ -210,10 +212,11 @@ impl Feed {
         true
     }
 
-    /// Returns the stripes that a walk for records has to visit, with one bit for each.
-    fn stripes_with_records(&self, store: &Store, needs_rounds: bool) -> u64 {
-        let quiet = if needs_rounds || !self.spans.are_sent(store) { 0 } else { self.quiet_stripes(store) };
-        self.slots.as_ref().map_or(u64::MAX, |slots| store.stripes_with(slots)) & !quiet
+    /// Returns the stripes that a walk for records has to visit.
+    fn stripes_with_records(&self, store: &Store, needs_rounds: bool) -> StripeSet {
+        let quiet =
+            if needs_rounds || !self.spans.are_sent(store) { StripeSet::NONE } else { self.quiet_stripes(store) };
+        self.slots.as_ref().map_or(StripeSet::ALL, |slots| store.stripes_with(slots)).without(quiet)
     }
 
     /// Ends a walk that has drained all lanes. Returns whether that is all.

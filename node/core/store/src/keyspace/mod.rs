@@ -18,8 +18,8 @@ use node_protocol::{database::Database, limits::PREFETCHED_KEYS, slot::Slot};
 
 pub use self::key::{Copied, Key, Type, Value, WrongType};
 use crate::{
-    Address, Store, Stripe,
-    limits::{PREFETCHES_PER_HOLD, STRIPES_MAX},
+    Address, Store, Stripe, StripeSet,
+    limits::PREFETCHES_PER_HOLD,
     node::{HeldStripes, prefetch_in},
 };
 
@@ -137,12 +137,10 @@ impl<'s> Keyspace<'s> {
 
     fn hold_addresses(&mut self, keys: &[Address]) {
         let store = self.store;
-        self.hold_stripes(keys.iter().fold(0, |stripes, at| stripes | 1 << store.stripe_of(at.slot)));
-        let Some(held) = self.held.as_mut().filter(|_| store.gains_by_prefetch(keys)) else { return };
-        let mut locked = [None; STRIPES_MAX];
-        held.iter_mut().for_each(|(index, stripe)| locked[index] = Some(&*stripe));
+        self.hold_stripes(keys.iter().map(|at| store.stripe_of(at.slot)).collect());
+        let Some(held) = self.held.as_ref().filter(|_| store.gains_by_prefetch(keys)) else { return };
         for keys in keys.chunks(PREFETCHED_KEYS).take(PREFETCHES_PER_HOLD) {
-            prefetch_in(&std::array::from_fn(|index| locked[store.stripe_of(keys.get(index)?.slot)]), keys);
+            prefetch_in(&std::array::from_fn(|index| held.find(store.stripe_of(keys.get(index)?.slot))), keys);
         }
     }
 
@@ -156,18 +154,18 @@ impl<'s> Keyspace<'s> {
     /// Locks all stripes.
     pub fn hold_all(&mut self) {
         if self.held.is_none() {
-            self.hold_stripes(u64::MAX);
+            self.hold_stripes(StripeSet::ALL);
         }
     }
 
-    /// Locks these stripes, given as bits, while none is held.
-    fn hold_stripes(&mut self, wanted: u64) {
-        *self.held = (wanted != 0).then(|| HeldStripes::lock(self.store, self.client, wanted));
+    /// Locks these stripes, while none is held.
+    fn hold_stripes(&mut self, wanted: StripeSet) {
+        *self.held = (!wanted.is_empty()).then(|| HeldStripes::lock(self.store, self.client, wanted));
     }
 
-    /// Locks more stripes, given as bits, in addition to those that are held. Gives up, and returns `false`, if another
+    /// Locks more stripes, in addition to those that are held. Gives up, and returns `false`, if another
     /// caller keeps one of them for long. Then no further stripe is held.
-    pub fn hold_more(&mut self, wanted: u64) -> bool {
+    pub fn hold_more(&mut self, wanted: StripeSet) -> bool {
         let is_held = self.held.get_or_insert_with(|| HeldStripes::new(self.store, self.client)).lock_more(wanted);
         self.held.take_if(|held| held.count() == 0);
         is_held
@@ -179,14 +177,14 @@ impl<'s> Keyspace<'s> {
         self.held.is_some()
     }
 
-    /// Returns the stripes of these keys, as bits.
-    pub fn stripes_of<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> u64 {
-        keys.map(|key| self.store.stripe_of(Slot::of(key))).fold(0, |stripes, index| stripes | 1 << index)
+    /// Returns the stripes of these keys.
+    pub fn stripes_of<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> StripeSet {
+        keys.map(|key| self.store.stripe_of(Slot::of(key))).collect()
     }
 
-    /// Returns the held stripes, as bits.
-    pub fn stripes_held(&self) -> u64 {
-        self.held.as_ref().map_or(0, HeldStripes::bits)
+    /// Returns the held stripes.
+    pub fn stripes_held(&self) -> StripeSet {
+        self.held.as_ref().map_or(StripeSet::NONE, HeldStripes::set)
     }
 
     /// Releases all stripes.
@@ -197,7 +195,7 @@ impl<'s> Keyspace<'s> {
 
     /// Returns whether the stripe of a key is held.
     pub fn holds(&self, key: &[u8]) -> bool {
-        self.stripes_held() >> self.store.stripe_of(Slot::of(key)) & 1 == 1
+        self.held.as_ref().is_some_and(|held| held.find(self.store.stripe_of(Slot::of(key))).is_some())
     }
 
     /// Returns whether all stripes are held.
@@ -232,7 +230,7 @@ mod tests {
 
     use clock::{Incarnation, Now, Origin, RegionId, Time};
 
-    use super::Keyspace;
+    use super::{Keyspace, StripeSet};
     use crate::{Store, StoreOptions};
 
     const NOW: Now = Now { wall: Time::from_unix_ms(1_700_000_000_000), monotonic: Duration::ZERO };
@@ -321,9 +319,9 @@ mod tests {
         keyspace.hold([&b"a"[..]].into_iter());
         assert!(keyspace.holds(b"a") && !keyspace.holds(b"b") && !keyspace.holds_all());
         let other = store.lock(store.stripe_of(node_protocol::slot::Slot::of(b"b")));
-        assert!(!keyspace.hold_more(u64::MAX) && keyspace.holds(b"a") && !keyspace.holds_all());
+        assert!(!keyspace.hold_more(StripeSet::ALL) && keyspace.holds(b"a") && !keyspace.holds_all());
         drop(other);
-        assert!(keyspace.hold_more(u64::MAX) && keyspace.holds(b"b") && keyspace.holds_all());
+        assert!(keyspace.hold_more(StripeSet::ALL) && keyspace.holds(b"b") && keyspace.holds_all());
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::{
     limits::{HOLD_SPINS, HOLD_TRIES},
     memory::LogPosition,
     stripe::Stripe,
+    stripe_set::StripeSet,
 };
 
 /// Stripes that are locked together. What is written to one of them meanwhile is one change, with one stamp.
@@ -50,9 +51,9 @@ impl<'s> HeldStripes<'s> {
         Self { store, writer, stripes: Vec::new() }
     }
 
-    /// Locks these stripes, given as bits. The caller holds no others.
-    pub(crate) fn lock(store: &'s Store, writer: u64, wanted: u64) -> Self {
-        let mut stripes = Vec::with_capacity((wanted.count_ones() as usize).min(store.stripes()));
+    /// Locks these stripes. The caller holds no others.
+    pub(crate) fn lock(store: &'s Store, writer: u64, wanted: StripeSet) -> Self {
+        let mut stripes = Vec::with_capacity(wanted.len().min(store.stripes()));
         // Doubles, so that busy stripes cannot keep this caller out for good.
         let mut tries = HOLD_TRIES;
         'again: loop {
@@ -70,11 +71,11 @@ impl<'s> HeldStripes<'s> {
         }
     }
 
-    /// Locks more stripes, given as bits. Gives up, and returns `false`, if another caller keeps one of them for long.
+    /// Locks more stripes. Gives up, and returns `false`, if another caller keeps one of them for long.
     /// Then no further stripe is held.
-    pub(crate) fn lock_more(&mut self, wanted: u64) -> bool {
+    pub(crate) fn lock_more(&mut self, wanted: StripeSet) -> bool {
         let lock = |index| Some(Held::new(index, lock_soon(self.store, index, HOLD_TRIES)?, self.writer));
-        let more: Option<Vec<_>> = indexes(self.store, wanted & !self.bits()).map(lock).collect();
+        let more: Option<Vec<_>> = indexes(self.store, wanted.without(self.set())).map(lock).collect();
         let Some(more) = more else { return false };
         self.stripes.extend(more);
         self.stripes.sort_unstable_by_key(|held| held.index);
@@ -86,9 +87,15 @@ impl<'s> HeldStripes<'s> {
         self.stripes.len()
     }
 
-    /// Returns the stripes, as bits.
-    pub(crate) fn bits(&self) -> u64 {
-        self.stripes.iter().fold(0, |bits, held| bits | 1 << held.index)
+    /// Returns the stripes.
+    pub(crate) fn set(&self) -> StripeSet {
+        self.stripes.iter().map(|held| held.index).collect()
+    }
+
+    /// Returns one of the stripes, if it is held.
+    #[inline]
+    pub(crate) fn find(&self, index: usize) -> Option<&Stripe> {
+        Some(&self.stripes[self.stripes.binary_search_by_key(&index, |held| held.index).ok()?].stripe)
     }
 
     /// Returns the stripes with their numbers, in ascending order.
@@ -130,14 +137,9 @@ impl<'s> Held<'s> {
     }
 }
 
-/// Returns the numbers of the stripes whose bits are set, in ascending order.
-fn indexes(store: &Store, bits: u64) -> impl Iterator<Item = usize> + use<> {
-    let mut left = bits & u64::MAX >> (u64::BITS as usize - store.stripes());
-    (0..left.count_ones()).map(move |_| {
-        let index = left.trailing_zeros() as usize;
-        left &= left - 1;
-        index
-    })
+/// Returns the stripes of a set that the store has, in ascending order.
+fn indexes(store: &Store, set: StripeSet) -> impl Iterator<Item = usize> {
+    set.iter().take_while(|index| *index < store.stripes())
 }
 
 /// Locks a stripe, unless it stays locked for this many tries.

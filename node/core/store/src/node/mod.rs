@@ -47,7 +47,7 @@ use super::{
     tracking::{Listener, Listening},
     waiters::Waiters,
 };
-use crate::{cpu::Apart, crew::Crew, limits::STRIPES_MAX, prefix_map::PrefixMap};
+use crate::{cpu::Apart, crew::Crew, limits::STRIPES_MAX, prefix_map::PrefixMap, stripe_set::StripeSet};
 
 /// Options for building a store.
 #[derive(Clone, Debug)]
@@ -156,8 +156,9 @@ impl Store {
     /// # Panics
     /// If `options.stripes` is not a power of two up to [`STRIPES_MAX`].
     pub fn new(options: &StoreOptions) -> Self {
-        assert!(options.stripes.is_power_of_two() && options.stripes <= STRIPES_MAX, "stripes must be 1, 2, 4 .. 64");
-        let (settings, ledger, order, listening, events, waiters) = Default::default();
+        assert!(options.stripes.is_power_of_two() && options.stripes <= STRIPES_MAX, "stripes must be 1, 2, 4 .. 256");
+        let (settings, ledger, listening, events, waiters) = Default::default();
+        let order = Arc::new(Order::new(options.stripes));
         let shared = Shared {
             hasher: FixedState::with_seed(options.hash_seed),
             settings,
@@ -216,6 +217,12 @@ impl Store {
         self.crew.get().map(|crew| &**crew)
     }
 
+    /// Lets the totals of memory lag a little behind the stripes. With many workers, each write would otherwise wait for
+    /// their cache lines.
+    pub fn allow_slack(&self) {
+        self.settings.allow_slack(self.stripes());
+    }
+
     /// Keeps only so many changes in the log until the first feed begins, for a node that may never have one.
     pub fn shorten_log(&self, records: usize) {
         (0..self.stripes()).for_each(|index| self.lock(index).log.shorten(records / self.stripes()));
@@ -255,10 +262,9 @@ impl Store {
         self.stripe_of(slots.first)..=self.stripe_of(slots.last)
     }
 
-    /// Returns the stripes that hold any of `slots`, with one bit for each.
-    pub(super) fn stripes_with(&self, slots: &SlotSet) -> u64 {
-        let stripes = slots.ranges().iter().flat_map(|slots| self.stripes_of(slots));
-        stripes.fold(0, |bits, index| bits | 1 << index)
+    /// Returns the stripes that hold any of `slots`.
+    pub(super) fn stripes_with(&self, slots: &SlotSet) -> StripeSet {
+        slots.ranges().iter().flat_map(|slots| self.stripes_of(slots)).collect()
     }
 
     /// Locks a stripe. To hold several, lock them in ascending order.

@@ -30,15 +30,17 @@ impl Store {
     /// Loads the entries of the first [`PREFETCHED_KEYS`] keys. Skips stripes that are locked.
     pub fn prefetch(&self, keys: &[Address]) {
         let mut guards: [Option<MutexGuard<'_, Stripe>>; PREFETCHED_KEYS] = [const { None }; _];
-        let (mut locked, mut stripes) = ([None; STRIPES_MAX], [None; PREFETCHED_KEYS]);
-        for ((at, guard), stripe) in keys.iter().zip(&mut guards).zip(&mut stripes) {
-            let index = self.stripe_of(at.slot);
-            if locked[index].is_none()
-                && let Ok(free) = self.stripes[index].0.try_lock()
-            {
-                locked[index] = Some(&**guard.insert(free));
-            }
-            *stripe = locked[index];
+        // For each stripe, the place of its first key.
+        let (mut firsts, mut stripes) = ([u8::MAX; STRIPES_MAX], [None; PREFETCHED_KEYS]);
+        for (place, (at, guard)) in keys.iter().zip(&mut guards).enumerate() {
+            let index = self.stripe_of(at.slot) % STRIPES_MAX;
+            stripes[place] = match stripes.get(usize::from(firsts[index])) {
+                Some(first) => *first,
+                None => {
+                    firsts[index] = place as u8;
+                    self.stripes[index].0.try_lock().ok().map(|free| &**guard.insert(free))
+                }
+            };
         }
         prefetch_in(&stripes, keys);
     }

@@ -12,6 +12,7 @@ use crate::{
         PURGED_LEAVES_PER_HOLD,
     },
     settings::Usage,
+    stripe_set::StripeSet,
 };
 
 /// Memory is full, and the eviction policy allows nothing to be dropped.
@@ -95,7 +96,7 @@ impl Store {
             // Queues with only a few of the present values would evict the newest, and adapt their sizes to that.
             (0..self.stripes()).for_each(|index| _ = self.lock(index).tend_queues());
         }
-        let (mut hopeless, mut steps) = (0_u64, 0);
+        let (mut hopeless, mut steps) = (StripeSet::NONE, 0);
         while self.is_over(limit) {
             let next = || self.evict_hand.fetch_add(1, Relaxed) % self.stripes();
             let wait_for = |index| (index, self.lock(index));
@@ -109,16 +110,19 @@ impl Store {
                     let census = self.census();
                     if self.settings.policy().is_volatile() { census.volatile } else { census.values }
                 });
-                wait_for(self.order.scores.best(sampled))
+                // Another worker may be evicting in the best stripe.
+                let best = self.order.scores.best(sampled);
+                let other = || Some((sampled, self.try_lock(sampled).filter(|it| it.may_evict_in_bulk())?));
+                self.try_lock(best).map(|stripe| (best, stripe)).or_else(other).unwrap_or_else(|| wait_for(best))
             };
-            match stripe.try_eviction(now, steps >= EVICTION_STEPS_MAX) {
-                Eviction::Dropped => (hopeless, steps) = (0, 0),
+            match stripe.evict_some(now, steps >= EVICTION_STEPS_MAX) {
+                Eviction::Dropped => (hopeless, steps) = (StripeSet::NONE, 0),
                 Eviction::NotYet => steps += 1,
                 Eviction::Spared => steps += EVICTION_STEPS_MAX / EVICTION_SPARED_MAX,
-                Eviction::NothingToDrop => hopeless |= 1 << index,
+                Eviction::NothingToDrop => hopeless.insert(index),
             }
             drop(stripe);
-            if hopeless.count_ones() as usize == self.stripes() && !self.evict_hidden() {
+            if hopeless.len() == self.stripes() && !self.evict_hidden() {
                 return Err(OutOfMemory);
             }
         }

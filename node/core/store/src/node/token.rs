@@ -77,7 +77,7 @@ impl Store {
 
     /// Returns a token that need only cover these slots. It locks only their stripes.
     pub fn token_of(&self, slots: &SlotSet) -> Token {
-        let issued = self.indexes_of(slots).map(|index| self.lock(index).issued()).max();
+        let issued = self.stripes_with(slots).iter().map(|index| self.lock(index).issued()).max();
         let taken_at = self.moves().taken_at;
         self.token_until(issued.unwrap_or(Time::ZERO).max(taken_at))
     }
@@ -96,15 +96,10 @@ impl Store {
         Token(vec![Writes { origin: self.origin(), until, slots, given_until }])
     }
 
-    fn indexes_of(&self, slots: &SlotSet) -> impl Iterator<Item = usize> {
-        let stripes = self.stripes_with(slots);
-        (0..self.stripes()).filter(move |index| stripes >> index & 1 == 1)
-    }
-
     /// Returns those of `slots` that have seen `origin` less far than `time`.
     fn unseen(&self, slots: &SlotSet, origin: Origin, time: Time) -> SlotSet {
         let mut unseen = SlotSet::new();
-        for index in self.indexes_of(slots) {
+        for index in self.stripes_with(slots).iter() {
             let stripe = self.lock(index);
             let runs = slots.ranges_in(stripe.slots()).flat_map(|slots| stripe.seen().runs_in(&slots, origin));
             runs.filter(|(_, seen)| *seen < time).for_each(|(slots, _)| unseen.insert_range(&slots));

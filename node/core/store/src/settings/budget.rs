@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::{EvictionPolicy, Settings};
 use crate::limits::{
-    BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SPARED_BUDGET_SHARES, TRACE_BYTES_MIN,
-    TRACED_MEMBERS, TRACED_MEMBERS_SHARES,
+    BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SLACK_BYTES_MAX, SLACK_SHARES,
+    SPARED_BUDGET_SHARES, TRACE_BYTES_MIN, TRACED_MEMBERS, TRACED_MEMBERS_SHARES,
 };
 
 /// The part of one stripe in the totals, in bytes.
@@ -17,10 +17,38 @@ pub(crate) struct Footprint {
     pub(crate) removals: usize,
 }
 
+impl Footprint {
+    fn is_within(&self, slack: usize, other: &Self) -> bool {
+        self.used.abs_diff(other.used).max(self.tombstones.abs_diff(other.tombstones)) <= slack
+            && self.hidden == other.hidden
+    }
+}
+
 impl Settings {
-    /// Replaces what a stripe has `published`. Only totals that change are written, since all cores share them.
+    /// Returns by how many bytes the totals may miss the present memory of a stripe.
     #[inline]
-    pub(crate) fn publish(&self, published: &mut Footprint, present: Footprint) {
+    pub(crate) fn slack(&self) -> usize {
+        self.slack.load(Relaxed)
+    }
+
+    pub(crate) fn allow_slack(&self, stripes: usize) {
+        self.lax_stripes.store(stripes, Relaxed);
+        self.fit_slack();
+    }
+
+    pub(super) fn fit_slack(&self) {
+        let least = self.tombstone_budget().min(self.max_memory().wrapping_sub(1));
+        let fitting = (least / SLACK_SHARES).checked_div(self.lax_stripes.load(Relaxed));
+        self.slack.store(fitting.unwrap_or(0).min(SLACK_BYTES_MAX), Relaxed);
+    }
+
+    /// Replaces what a stripe has `published`, unless that is within a `slack`. Only totals that change are written, since
+    /// all cores share them.
+    #[inline]
+    pub(crate) fn publish(&self, published: &mut Footprint, present: Footprint, slack: usize) {
+        if slack > 0 && present.is_within(slack, published) {
+            return;
+        }
         let update = |total: &AtomicUsize, published: &mut usize, present: usize| {
             if present != *published {
                 total.fetch_add(present.wrapping_sub(*published), Relaxed);
@@ -59,6 +87,7 @@ impl Settings {
     /// Sets the budget for tombstones and markers, in bytes.
     pub fn set_tombstone_budget(&self, bytes: usize) {
         self.tombstone_budget.store(bytes, Relaxed);
+        self.fit_slack();
     }
 
     /// Lets tombstones and markers take this many bytes beside the memory limit. Their number follows the rate of

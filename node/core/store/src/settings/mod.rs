@@ -59,6 +59,9 @@ pub struct Settings {
     confirmed: AtomicU64,
     exchanged: AtomicU64,
     batch_stretch: AtomicU32,
+    /// The number of stripes if the totals may lag behind them, and else zero; and by how many bytes each.
+    lax_stripes: AtomicUsize,
+    slack: AtomicUsize,
     pub(crate) used_bytes: Apart<AtomicUsize>,
     tombstone_bytes: Apart<AtomicUsize>,
     /// The parts of that which removed members and traces take.
@@ -125,6 +128,8 @@ impl Default for Settings {
             confirmed: AtomicU64::new(0),
             exchanged: AtomicU64::new(0),
             batch_stretch: AtomicU32::new(1),
+            lax_stripes: AtomicUsize::new(0),
+            slack: AtomicUsize::new(0),
             used_bytes: Apart::default(),
             tombstone_bytes: Apart::default(),
             removal_bytes: Apart::default(),
@@ -173,6 +178,7 @@ impl Settings {
             self.note_policy();
         }
         self.entries_max.store(entries_max, Relaxed);
+        self.fit_slack();
     }
 
     /// Returns the bytes that entries, tables and tombstones may use: the memory limit less what is needed for other

@@ -1,12 +1,14 @@
 //! Drops the values that [eviction](crate::eviction) chooses.
 
 use clock::Time;
+use node_protocol::slot::SLOTS;
 
 use super::{Stripe, collections::number_in};
 use crate::{
     collection::{Collection, Sharing},
     events::Class,
     eviction::{Eviction, Evictor, Values},
+    limits::EVICTIONS_PER_HOLD,
     memory::{Entry, Handle},
     records::{Address, Expiry, Kind},
     settings::Usage,
@@ -28,8 +30,31 @@ impl Stripe {
         self.with_evictor(|evictor, values| evictor.note_size(values, handle));
     }
 
+    /// As [`try_eviction`](Self::try_eviction), but goes on until the shared totals show the result, if they have slack.
+    pub(crate) fn evict_some(&mut self, now: Time, insists: bool) -> Eviction {
+        let before = self.published.used;
+        let first = self.try_eviction(now, insists);
+        for _ in 1..EVICTIONS_PER_HOLD {
+            if first != Eviction::Dropped || self.published.used != before || !self.may_evict_in_bulk() {
+                break;
+            }
+            if self.settings.usage() != Usage::Queues {
+                self.sample_for_eviction(now);
+            }
+            self.try_eviction(now, false);
+        }
+        first
+    }
+
+    /// Returns whether this stripe may evict without a look at the others. That needs slack, and at least half of its
+    /// share of the data: the least useful of a few values may be much in use.
+    pub(crate) fn may_evict_in_bulk(&self) -> bool {
+        let share = || self.settings.used_bytes() / usize::from(SLOTS) * self.slots.count();
+        self.settings.slack() > 0 && 2 * self.used_bytes() >= share()
+    }
+
     /// As [`evict_one`](Self::evict_one). If the caller `insists`, it has tried for long, and any value will do.
-    pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
+    fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
         let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
         if let Some((at, handle)) =
             choice.ok().filter(|(at, handle)| !insists && self.is_needed_elsewhere(*at, *handle))
@@ -39,7 +64,7 @@ impl Stripe {
         }
         if let Ok((at, handle)) = choice {
             if self.settings.usage() != Usage::Queues {
-                self.settings.use_clock.note_eviction(self.heap.block_size(handle), self.settings.max_memory(), now);
+                self.evictor.note_eviction(self.heap.block_size(handle), now, &self.settings);
             }
             self.evict(at, handle);
         }

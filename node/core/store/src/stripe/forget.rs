@@ -21,8 +21,10 @@ impl Stripe {
     /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
     /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
-        if self.knowledge.tend_traces(|time| self.fills.is_hold_over(time)) | self.knowledge.tend_lists() {
-            self.publish();
+        if self.knowledge.tend_traces(|time| self.fills.is_hold_over(time)) | self.knowledge.tend_lists()
+            || self.settings.slack() > 0
+        {
+            self.publish_beyond(0);
         }
         self.sweep_flushed(items_max)
             | self.tidy(items_max)

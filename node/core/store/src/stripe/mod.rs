@@ -640,9 +640,14 @@ impl Stripe {
 
     /// Publishes the memory use of this stripe to the shared totals.
     pub(super) fn publish(&mut self) {
+        self.publish_beyond(self.settings.slack());
+    }
+
+    #[inline(always)]
+    pub(super) fn publish_beyond(&mut self, slack: usize) {
         let (used, removals) = (self.used_bytes(), self.collections.removed_bytes);
         let tombstones = self.graveyard.bytes() + removals + self.knowledge.trace_bytes();
         let hidden = self.collections.hidden_bytes;
-        self.settings.publish(&mut self.published, Footprint { used, hidden, tombstones, removals });
+        self.settings.publish(&mut self.published, Footprint { used, hidden, tombstones, removals }, slack);
     }
 }

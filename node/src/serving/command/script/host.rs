@@ -6,7 +6,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
     time::Duration,
@@ -22,7 +22,7 @@ use node_protocol::{
     resp::{Args, ArgsBuf, Protocol, Reply},
     slot::Slot,
 };
-use node_store::keyspace::Keyspace;
+use node_store::{StripeSet, keyspace::Keyspace};
 use script::{LogLevel, ScriptFlags};
 
 use super::Given;
@@ -156,7 +156,7 @@ pub(super) struct Host<'h, 's> {
     rights: &'h Rights,
     request: Args<'h>,
     /// The stripes of the keys that the script was given, as bits.
-    declared: u64,
+    declared: StripeSet,
     /// The slot of all keys that the script may touch, in a cluster. Set by the first key.
     slot: Option<Slot>,
     /// Whether the script may run again with all stripes: it is not part of a transaction.
@@ -286,14 +286,14 @@ impl<'h, 's> Host<'h, 's> {
             }
         }
         if transaction::may_touch_any_key(command) {
-            self.stray(u64::MAX, self.keyspace.holds_all())?;
+            self.stray(StripeSet::ALL, self.keyspace.holds_all())?;
         }
         for key in command.keys_of(args) {
             if self.worker.server.cluster.is_enabled {
                 self.check_slot(Slot::of(key), command)?;
             }
             let stripe = self.keyspace.stripes_of([key].into_iter());
-            if stripe & !self.declared != 0 {
+            if !stripe.meets(self.declared) {
                 self.stray(stripe, self.keyspace.holds(key))?;
             }
         }
@@ -319,7 +319,7 @@ impl<'h, 's> Host<'h, 's> {
     }
 
     /// Makes sure that these stripes, which are not those of the declared keys, are held.
-    fn stray(&mut self, stripes: u64, is_held: bool) -> Result<(), Failure> {
+    fn stray(&mut self, stripes: StripeSet, is_held: bool) -> Result<(), Failure> {
         if self.outcome == Outcome::Stayed {
             self.outcome = Outcome::Strayed;
         }
@@ -335,14 +335,14 @@ impl<'h, 's> Host<'h, 's> {
             return Err(KEYS_IN_USE);
         }
         if let Some(long) = &self.long {
-            long.stripes.store(self.keyspace.stripes_held(), Relaxed);
+            long.stripes.add(self.keyspace.stripes_held());
         }
         Ok(())
     }
 
     /// Waits for stripes that others hold, and locks them. Returns `false` if those seem to wait for this script.
     #[cold]
-    fn wait_for(&mut self, stripes: u64) -> bool {
+    fn wait_for(&mut self, stripes: StripeSet) -> bool {
         let (worker, server) = (self.worker, &self.worker.server);
         let mut since = server.clock.now();
         let run = self.announce(since, worker.ticks.delta_as_nanos(self.began, worker.ticks.raw())).clone();
@@ -372,7 +372,7 @@ impl<'h, 's> Host<'h, 's> {
                 since: now.monotonic.saturating_sub(Duration::from_nanos(nanos)),
                 request: request.iter().map(<[u8]>::to_vec).collect(),
                 function: is_function.then(|| command::utf8(&request[1]).into_owned()),
-                stripes: AtomicU64::new(self.keyspace.stripes_held()),
+                stripes: self.keyspace.stripes_held().into(),
                 has_written: AtomicBool::new(self.has_written),
                 is_killed: AtomicBool::new(false),
                 waits: AtomicBool::new(false),

@@ -40,6 +40,7 @@ use crate::{
     memory::{Bucket, Handle, entry},
     records::{Address, Kind},
     settings::Usage,
+    stripe_set::{SharedStripeSet, StripeSet},
 };
 
 /// The two queues, as indexes.
@@ -73,8 +74,8 @@ pub(crate) struct Order {
     next: AtomicU32,
     /// For each queue and stripe, the number of its oldest ticket.
     oldest: [[AtomicU32; STRIPES_MAX]; 2],
-    /// For each queue, the stripes with tickets, as bits.
-    stripes: [AtomicU64; 2],
+    /// For each queue, the stripes with tickets.
+    stripes: [SharedStripeSet; 2],
     bytes: [AtomicUsize; 2],
     tickets: AtomicUsize,
     /// The bits of the share that the small queue should have.
@@ -88,8 +89,8 @@ pub(crate) struct Order {
     pub(crate) scores: Arc<Scores>,
 }
 
-impl Default for Order {
-    fn default() -> Self {
+impl Order {
+    pub(crate) fn new(stripes: usize) -> Self {
         Self {
             next: AtomicU32::new(0),
             oldest: [const { [const { AtomicU32::new(0) }; STRIPES_MAX] }; 2],
@@ -100,12 +101,10 @@ impl Default for Order {
             clocks: Default::default(),
             left: Default::default(),
             policy_version: AtomicU32::new(0),
-            scores: Arc::default(),
+            scores: Arc::new(Scores::new(stripes)),
         }
     }
-}
 
-impl Order {
     /// Returns whether this is the first eviction under this version of the policy.
     pub(crate) fn begins(&self, policy_version: u32) -> bool {
         self.policy_version.load(Relaxed) != policy_version
@@ -117,11 +116,11 @@ impl Order {
         // A ticket that is issued during the search must count as the youngest.
         const AHEAD: u32 = 1 << 20;
         let (queue, end) = (self.due_queue(), self.next.load(Relaxed).wrapping_add(AHEAD));
-        let (mut left, mut age_min) = (self.stripes[queue].load(Relaxed), None);
+        let (mut left, mut age_min) = (self.stripes[queue].load(), None);
         std::iter::from_fn(move || {
             let with_age = |stripe: usize| (end.wrapping_sub(self.oldest[queue][stripe].load(Relaxed)), stripe);
-            let (age, stripe) = (0..STRIPES_MAX).filter(|stripe| left >> stripe & 1 == 1).map(with_age).max()?;
-            left &= !(1 << stripe);
+            let (age, stripe) = left.iter().map(with_age).max()?;
+            left.remove(stripe);
             (age >= *age_min.get_or_insert(age - age.saturating_sub(AHEAD) / EARLY_SHARE)).then_some(stripe)
         })
     }
@@ -306,7 +305,7 @@ impl Queues {
         order.tickets.fetch_add(1, Relaxed);
         self.queues[queue].push(ticket);
         if self.queues[queue].len() == 1 {
-            order.stripes[queue].fetch_or(1 << self.stripe, Relaxed);
+            order.stripes[queue].add(StripeSet::from_iter([self.stripe]));
             self.publish_oldest(queue);
         }
     }
@@ -323,7 +322,7 @@ impl Queues {
         let order = &self.order;
         match self.queues[queue].oldest() {
             Some(ticket) => order.oldest[queue][self.stripe].store(ticket.number, Relaxed),
-            None => _ = order.stripes[queue].fetch_and(!(1 << self.stripe), Relaxed),
+            None => order.stripes[queue].remove(self.stripe),
         }
     }
 }
