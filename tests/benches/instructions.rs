@@ -2,12 +2,13 @@
 //! them, and those that a record costs on a link.
 //!
 //! Pipelines of 16, values of 100 bytes, 100,000 keys. The counts of a link rise on a busy machine, so compare on an
-//! idle one. It needs valgrind. `MERIDIAN_TEST_BINARY` names another build to compare with.
+//! idle one. It also counts atomic writes, which are the writes to cache lines that workers share; with the argument
+//! `atomics`, only those. It needs valgrind. `MERIDIAN_TEST_BINARY` names another build to compare with.
 
 #[allow(dead_code, reason = "another bench uses the rest")]
 mod flood;
 
-use std::{fs, net::SocketAddr, path::Path, process::Command};
+use std::{env, fs, net::SocketAddr, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use flood::{Flood, Request};
@@ -31,7 +32,18 @@ const CASES: [(&str, &[&str]); 7] = [
     ("another pattern", &["ACL SETUSER default resetkeys ~k?y:* ~tracked:*"]),
 ];
 
+/// The settings of a node whose keys are all present, or whose memory is full.
+const MEMORIES: [(&str, &str); 3] = [
+    ("with room", ""),
+    ("full, LRU", "[memory]\nmaxmemory = '64MiB'\nmaxmemory_policy = 'allkeys-lru'"),
+    ("full, S3-FIFO", "[memory]\nmaxmemory = '64MiB'\nmaxmemory_policy = 'allkeys-s3fifo'"),
+];
+
 fn main() -> Result<()> {
+    count_atomics()?;
+    if env::args().any(|argument| argument == "atomics") {
+        return Ok(());
+    }
     let wrapper = [&CALLGRIND[..], &["--callgrind-out-file=counts"]].concat();
     let (node, mut others) = (LoneNode::start(&wrapper, "")?, Vec::new());
     node.connect()?;
@@ -57,6 +69,27 @@ fn main() -> Result<()> {
         println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
     }
     [Request::SET, Request("INCR count:#", 1)].into_iter().try_for_each(count_replication)
+}
+
+/// Prints the atomic writes of all workers for each command.
+fn count_atomics() -> Result<()> {
+    let wrapper = [&CALLGRIND[..], &["--callgrind-out-file=counts", "--collect-bus=yes"]].concat();
+    println!("{:<26}{:>8}{:>8}{:>8}", "atomic writes", "GET", "SET", "new key");
+    for (workers, (name, memory)) in [2, 16].into_iter().flat_map(|workers| MEMORIES.map(|memory| (workers, memory))) {
+        let node = LoneNode::with_workers(workers, &wrapper, memory)?;
+        node.connect()?;
+        Flood::of_each(Request("SET large:# VALUE10000", 1), 8_000).send_all(node.port, 8_000)?;
+        Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
+        print!("{:<26}", format!("{workers} workers, {name}"));
+        for request in [Request::GET, Request::SET, Request("SET new:# VALUE", 1)] {
+            control("--zero", node.process.pid())?;
+            Flood::of_each(request, KEYS).send_all(node.port, KEYS)?;
+            let all: u64 = totals(node.process.pid(), node.dir.path(), "::connection::")?.iter().map(|it| it[1]).sum();
+            print!("{:>8.2}", all as f64 / KEYS as f64);
+        }
+        println!();
+    }
+    Ok(())
 }
 
 /// Returns the instructions of a request. It subtracts a short run from a long one, so connecting does not count.
@@ -98,13 +131,23 @@ fn control(action: &str, pid: u32) -> Result<()> {
 
 /// Returns the instructions of the busiest thread of a process that has run a function with this in its name.
 fn dump(pid: u32, dir: &Path, function: &str) -> Result<u64> {
+    let most = totals(pid, dir, function)?.iter().map(|totals| totals[0]).max();
+    most.with_context(|| format!("callgrind has counted no thread with {function}"))
+}
+
+/// Returns the events of each such thread: its instructions, and its atomic writes if they are counted.
+fn totals(pid: u32, dir: &Path, function: &str) -> Result<Vec<[u64; 2]>> {
     control("--dump", pid)?;
-    let mut most = None;
+    let mut all = Vec::new();
     for file in fs::read_dir(dir)?.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("counts.")) {
         let counts = fs::read_to_string(file.path())?;
-        let total = counts.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
-        most = most.max(total.filter(|_| counts.contains(function)));
+        if let Some(line) =
+            counts.lines().find_map(|line| line.strip_prefix("totals: ")).filter(|_| counts.contains(function))
+        {
+            let mut numbers = line.split(' ').flat_map(str::parse);
+            all.push([(); 2].map(|()| numbers.next().unwrap_or(0)));
+        }
         fs::remove_file(file.path())?;
     }
-    most.with_context(|| format!("callgrind has counted no thread with {function}"))
+    Ok(all)
 }

@@ -2,48 +2,75 @@
 //!
 //! Two linked regions have a primary, a replica and a gateway each. One primary gets pipelines of 16. A thread that does
 //! a share `s` of the work limits its process to `1 / s` times the speed of one core, however many cores there are. The
-//! replication thread waits for its crew, so its limit also counts one thread's part of that work.
+//! replication thread waits for its crew, so its limit also counts one thread's part of that work. What a thread takes
+//! in an idle process does not grow with the load, and is left out.
 //!
 //! On a few cores the replication thread mostly keeps up without its crew. So each load also runs with a *backlog*: the
 //! links are down until the writes are done.
+//!
+//! ```text
+//! cargo bench -p meridian-tests --bench threads [-- WORKERS]
+//! ```
 
 #[allow(dead_code, reason = "another bench uses the rest")]
 mod flood;
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    env,
+    net::SocketAddr,
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use flood::{Flood, Request};
 use meridian_tests::{Lab, thread_times};
 
 const KEYS: u64 = 1_000_000;
-const COMMANDS: u64 = 800_000;
-const REQUESTS: [Request; 3] = [Request::SET, Request("INCR count:#", 1), Request("SET brief:# VALUE PX 100", 1)];
+const REQUESTS: [Request; 4] =
+    [Request::SET, Request("SET key:# NOISE", 1), Request("INCR count:#", 1), Request("SET brief:# VALUE PX 100", 1)];
+const COMMANDS: u64 = 1_000_000;
+/// Some threads end when their work does, so they are looked at so often.
+const LOOK: Duration = Duration::from_millis(40);
+const IDLE_TIME: Duration = Duration::from_secs(2);
 
-type Threads = BTreeMap<u32, (String, Duration)>;
+/// The kind of each thread, and its processor time in seconds.
+type Threads = BTreeMap<u32, (String, f64)>;
 
 fn main() -> Result<()> {
-    for workers in [2, 4, 16] {
+    let only: Option<u32> = env::args().find_map(|argument| argument.parse().ok());
+    for workers in only.map_or(vec![2, 4, 16], |only| vec![only]) {
         let threads =
             [format!("--node-set=node.workers={workers}"), format!("--gateway-set=gateway.threads={workers}")];
         let shape = ["--regions=us-east,eu-west", "--primaries=1", "--replicas=1", "--gateways=1"];
         let lab = Lab::start(&[&shape[..], &threads.each_ref().map(String::as_str)].concat())?;
         let (from, to) = (&lab.regions[0], &lab.regions[1]);
         let (sender, receiver) = (from.primaries()?[0], to.primaries()?[0]);
-        let processes =
-            [("primary", sender.pid), ("other gateway", to.gateways[0].pid), ("other primary", receiver.pid)];
-        let times = || processes.iter().map(|(_, pid)| thread_times(*pid)).collect::<Result<Vec<_>>>();
+        let (port, pids) = (sender.addr.parse::<SocketAddr>()?.port(), [sender.pid, to.gateways[0].pid, receiver.pid]);
+        let idle = measure(&pids, || {
+            thread::sleep(IDLE_TIME);
+            Ok(())
+        })?;
         for request in REQUESTS {
             let flood = Flood::new(request, KEYS, 16);
             for (state, label) in [("up", "keeping up"), ("reset", "with a backlog")] {
-                let before = times()?;
-                set_links(&lab, state)?;
-                let sent = flood.send_all(sender.addr.parse::<SocketAddr>()?.port(), COMMANDS);
-                set_links(&lab, "up").and(sent)?;
-                lab.until_caught_up()?;
+                let began = Instant::now();
+                let used = measure(&pids, || {
+                    set_links(&lab, state)?;
+                    let sent = flood.send_all(port, COMMANDS);
+                    set_links(&lab, "up").and(sent)?;
+                    lab.until_caught_up()
+                })?;
+                let idle_times = began.elapsed().div_duration_f64(IDLE_TIME);
                 println!("{workers} workers, {}, {label}", request.0);
-                for (((role, _), before), after) in processes.iter().zip(before).zip(times()?) {
-                    println!("  {role:<14}{}", shares(&before, &after, workers));
+                for ((role, mut used), idle) in
+                    ["primary", "other gateway", "other primary"].iter().zip(used).zip(&idle)
+                {
+                    for (id, (_, time)) in &mut used {
+                        *time = (*time - idle.get(id).map_or(0.0, |(_, idle)| idle * idle_times)).max(0.0);
+                    }
+                    println!("  {role:<14}{}", shares(&used, workers));
                 }
             }
         }
@@ -55,20 +82,41 @@ fn set_links(lab: &Lab, state: &str) -> Result<()> {
     lab.pairs().try_for_each(|(from, to)| lab.wan.change(&from.name, &to.name, &serde_json::json!({ "state": state })))
 }
 
-/// Describes the time per command, the share of each kind of threads, and the limit that replication sets. Threads that
-/// have ended meanwhile do not count.
-fn shares(before: &Threads, after: &Threads, workers: u32) -> String {
+/// Returns the time that the threads of each process take during some work.
+fn measure(pids: &[u32], work: impl FnOnce() -> Result<()> + Send) -> Result<Vec<Threads>> {
+    let before = pids.iter().map(|pid| thread_times(*pid)).collect::<Result<Vec<_>>>()?;
+    let mut used = vec![Threads::new(); pids.len()];
+    thread::scope(|scope| {
+        let (working, mut is_over) = (scope.spawn(work), false);
+        while !is_over {
+            is_over = working.is_finished();
+            thread::sleep(LOOK);
+            for ((pid, before), used) in pids.iter().zip(&before).zip(&mut used) {
+                for (id, (name, time)) in thread_times(*pid)? {
+                    let kind = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-').to_owned();
+                    let time = time.saturating_sub(before.get(&id).map_or(Duration::ZERO, |(_, time)| *time));
+                    used.insert(id, (kind, time.as_secs_f64()));
+                }
+            }
+        }
+        working.join().expect("the work does not panic")
+    })?;
+    Ok(used)
+}
+
+/// Describes the time per command, the share of each kind of threads, and the limits that single threads set.
+fn shares(used: &Threads, workers: u32) -> String {
     let mut kinds = BTreeMap::<&str, f64>::new();
-    for (id, (name, time)) in after {
-        let used = time.saturating_sub(before.get(id).map_or(Duration::ZERO, |(_, time)| *time)).as_secs_f64();
-        *kinds.entry(name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-')).or_default() += used;
-    }
+    used.values().for_each(|(kind, time)| *kinds.entry(kind).or_default() += time);
     let sum: f64 = kinds.values().sum();
     let notable = kinds.iter().filter(|(_, used)| **used >= sum / 100.0);
     let mut shares: Vec<_> = notable.map(|(kind, used)| format!("{kind} {:.1} %", 100.0 * used / sum)).collect();
     if let Some(alone) = kinds.get("replication") {
         let helped = kinds.get("crew").map_or(0.0, |crew| crew / f64::from(workers));
         shares.push(format!("limit {:.1} cores", sum / (alone + helped)));
+    }
+    if let Some(busiest) = used.values().filter(|(kind, _)| kind == "pump").map(|(_, time)| *time).reduce(f64::max) {
+        shares.push(format!("{:.1} by a pump", sum / busiest));
     }
     format!("{:>6.2} us  {}", sum * 1e6 / COMMANDS as f64, shares.join(", "))
 }

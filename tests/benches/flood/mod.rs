@@ -34,8 +34,9 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
 /// The words of a command, and the number of lines of its reply.
 ///
 /// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, `VALUE7` for 7,
-/// `LIMITER` for the script of a rate limiter, and `STAR` for an asterisk. The words after `*` come ten times, and `@`
-/// counts them. A command that ends its lines with `CRLF` is sent as text, for memcached.
+/// `NOISE` for 100 that do not compress, `LIMITER` for the script of a rate limiter, and `STAR` for an asterisk. The
+/// words after `*` come ten times, and `@` counts them. A command that ends its lines with `CRLF` is sent as text, for
+/// memcached.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request(pub(crate) &'static str, pub(crate) usize);
 
@@ -50,6 +51,10 @@ impl Request {
         let words = text.split_whitespace().map(|word| match word {
             _ if let Some(size) = word.strip_prefix("VALUE") => "v".repeat(size.parse().unwrap_or(VALUE_BYTES)),
             "LIMITER" => LIMITER.to_owned(),
+            "NOISE" => {
+                let mut rng = Pcg64Mcg::seed_from_u64(number());
+                [(); 5].map(|()| format!("{:020x}", rng.random::<u128>() >> 48)).concat()
+            }
             "STAR" => "*".to_owned(),
             "%" => number().to_string(),
             _ => word.strip_suffix('#').map_or_else(|| word.to_owned(), |name| format!("{name}{:012}", number())),

@@ -2,6 +2,8 @@
 
 use anyhow::{Result, ensure};
 use meridian_tests::{Lab, Node, thread_times, until, with_lab};
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64Mcg;
 use redis::pipe;
 use serde_json::json;
 
@@ -10,6 +12,8 @@ const LAB: &[&str] = &[
     "--regions=us-east,eu-west",
     "--primaries=3",
     "--node-set=node.workers=4",
+    // The regions may differ in their stripes.
+    "--node-set=eu-west:memory.stripes=256",
     "--node-set=cluster.proxy=127.0.0.1:0",
 ];
 
@@ -59,6 +63,8 @@ fn check_keys(lab: &Lab, node: &Node) -> Result<()> {
     Ok(())
 }
 
+/// Returns a value that does not compress, so that connections are busy enough for pumps.
 fn value(key: usize) -> String {
-    format!("{key:08}").repeat(250)
+    let mut random = Pcg64Mcg::seed_from_u64(key as u64);
+    [(); 125].map(|()| format!("{:016x}", random.random::<u64>())).concat()
 }
