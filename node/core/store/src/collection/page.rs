@@ -94,6 +94,20 @@ impl Marks {
         (from(0) | from(16) | from(32) | from(MARKS - 16)) & ((1 << self.count) - 1)
     }
 
+    /// Returns one bit for each removed member.
+    #[inline(always)]
+    const fn removed(&self) -> u64 {
+        self.live ^ ((1 << self.count) - 1)
+    }
+
+    /// Returns the first and the last live member that lies beside a removed one, or else indexes beyond all. The next
+    /// pop of a list takes one of them.
+    #[inline(always)]
+    fn beside_removed(&self) -> [usize; 2] {
+        let beside = self.live & (self.removed() << 1 | self.removed() >> 1);
+        [beside.trailing_zeros(), beside.checked_ilog2().unwrap_or(u64::BITS)].map(|index| index as usize)
+    }
+
     #[inline]
     fn remove(&mut self, run: Range<usize>) {
         let (count, before) = (usize::from(self.count), (1 << run.start) - 1);
@@ -142,7 +156,13 @@ impl<'a> Marked<'a> {
         // Lists and streams mostly change where they last grew, or at their ends. A stream has its groups first.
         let added = marks.added.map_or(MARKS, usize::from);
         let guesses = [added, added + 1, 0, count.wrapping_sub(1), 2];
+        let popped;
         let mut guesses = match order {
+            Order::ByName if marks.removed() != 0 => {
+                let [first, last] = marks.beside_removed();
+                popped = [first, last, added, added + 1, 0, count - 1];
+                popped.iter()
+            }
             Order::ByName => guesses.iter(),
             _ if marks.is_rising => guesses[..2].iter(),
             _ => {
