@@ -9,6 +9,8 @@
 //! An absent key counts as zero, and the value keeps its expiry. The increments of all regions add up.
 //! [`number`] defines which spellings are numbers, and how sums of floats are written.
 
+use std::cell::Cell;
+
 use node_protocol::{number, number::Float};
 use node_store::{Class, Found};
 
@@ -73,13 +75,20 @@ pub fn incrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn add(call: &mut Call<'_, '_, '_>, increment: i64) -> Done {
     let sum = call.keyspace.with(&call.args[1], |mut key| {
-        let found = key.peek_string()?;
-        let expiry = found.and_then(|found| found.expiry);
-        let sum = value(found)?.checked_add(increment).ok_or(CommandError::Overflow)?;
         let [amount, text] = &mut [itoa::Buffer::new(); 2];
-        let stored = key.add_to_string(amount.format(increment).as_bytes(), text.format(sum).as_bytes(), expiry)?;
+        let (amount, sum) = (amount.format(increment).as_bytes(), Cell::new(0));
+        let add_to = |value: i64| value.checked_add(increment).map(|total| sum.set(total));
+        let stored = match key.add_to_counter(amount, &|value| number::parse_i64(value).and_then(add_to).is_some()) {
+            Some(stored) => Some(stored?),
+            None => {
+                let found = key.peek_string()?;
+                let expiry = found.and_then(|found| found.expiry);
+                add_to(value(found)?).ok_or(CommandError::Overflow)?;
+                key.add_to_string(amount, text.format(sum.get()).as_bytes(), expiry)?
+            }
+        };
         key.notify(Class::String, "incrby");
-        Ok::<_, CommandError>(stored.and_then(|stored| number::parse_i64(&stored)).unwrap_or(sum))
+        Ok::<_, CommandError>(stored.and_then(|stored| number::parse_i64(&stored)).unwrap_or(sum.get()))
     })?;
     call.reply.integer(sum);
     Ok(())

@@ -388,6 +388,14 @@ impl Key<'_> {
         Ok(is_kept)
     }
 
+    /// Adds an amount to a counter of several regions, if its value `takes` that, without a [peek](Self::peek_string)
+    /// before. Returns the sum, or else `None` if the caller has to [add to the string](Self::add_to_string).
+    #[inline]
+    pub fn add_to_counter(&mut self, amount: &[u8], takes: &dyn Fn(&[u8]) -> bool) -> Option<Result<Amount, HeapFull>> {
+        let is_linked = self.stripe.settings.has_known_peers();
+        is_linked.then(|| self.stripe.add_to_counter(self.at, self.stored, (amount, takes), self.now))?
+    }
+
     /// Adds an amount to the number in a string, which has this expiry. `sum` is the result by the value that was
     /// [peeked](Self::peek_string). Returns the new value if it may differ from that.
     ///

@@ -12,18 +12,20 @@ use crate::{
 };
 
 impl Stripe {
-    /// Counts a client's increment of a key that other regions get. Returns the sum.
+    /// Counts a client's increment of a key that other regions get, if the present value `takes` it. Returns the sum.
     #[inline]
-    pub(super) fn add_to_counter(
+    pub(crate) fn add_to_counter(
         &mut self,
         at: Address,
         key: &[u8],
-        amount: &[u8],
+        (amount, takes): (&[u8], &dyn Fn(&[u8]) -> bool),
         now: Time,
     ) -> Option<Result<Amount, HeapFull>> {
-        let handle = self.find_value(at, key, now).filter(|_| self.settings.takes_remainders(now))?;
+        let is_shared = self.fetches(key, now) && self.settings.takes_collections(now);
+        let handle = is_shared.then(|| self.find_value(at, key, now))??;
         let held = Entry::at(&self.heap, handle);
-        let newest = self.stored(held).filter(|stored| stored.shape() == Shape::Counter).map(|_| held.newest())?;
+        let counter = self.stored(held).filter(|stored| stored.shape() == Shape::Counter && takes(stored.string()));
+        let newest = counter.map(|_| held.newest())?;
         let times = (self.issue(at.slot, newest, now), now, self.settled_for(at.slot, Shape::Counter));
         let (mut value, mut head) = (self.take_buffer(), Head::EMPTY);
         let sum = self.counter(at, handle, &mut head).and_then(|mut counter| counter.add(amount, times, &mut value));
