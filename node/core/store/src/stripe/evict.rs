@@ -43,14 +43,22 @@ impl Stripe {
             }
             self.try_eviction(now, false);
         }
+        if self.settings.usage() != Usage::Queues && self.used_bytes() / 2 > self.share_of_memory() {
+            // Its turns at sampling would not keep up, and values that are in use elsewhere would look like the best.
+            self.sample_for_eviction(now);
+        }
         first
     }
 
     /// Returns whether this stripe may evict without a look at the others. That needs slack, and at least half of its
     /// share of the data: the least useful of a few values may be much in use.
     pub(crate) fn may_evict_in_bulk(&self) -> bool {
-        let share = || self.settings.used_bytes() / usize::from(SLOTS) * self.slots.count();
-        self.settings.slack() > 0 && 2 * self.used_bytes() >= share()
+        self.settings.slack() > 0 && 2 * self.used_bytes() >= self.share_of_memory()
+    }
+
+    /// Returns the bytes that this stripe would use if all were alike.
+    fn share_of_memory(&self) -> usize {
+        self.settings.used_bytes() / (usize::from(SLOTS) / self.slots.count())
     }
 
     /// As [`evict_one`](Self::evict_one). If the caller `insists`, it has tried for long, and any value will do.

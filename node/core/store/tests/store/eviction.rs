@@ -186,19 +186,23 @@ fn memory_stays_under_its_limit_while_writes_go_on() {
     }
 }
 
-/// Returns a store with the most stripes, whose totals lag, and its limit.
-fn with_slack(policy: EvictionPolicy) -> (Store, usize) {
-    let (store, limit) = (Store::new(&options(STRIPES_MAX, 1_024)), 32 << 20);
-    store.allow_slack();
+const LIMIT: usize = 32 << 20;
+
+/// Returns a store with the most stripes, and that limit.
+fn limited(policy: EvictionPolicy, has_slack: bool) -> Store {
+    let store = Store::new(&options(STRIPES_MAX, 1_024));
+    if has_slack {
+        store.allow_slack();
+    }
     store.settings().set_policy(policy);
-    store.settings().set_max_memory(limit);
-    (store, limit)
+    store.settings().set_max_memory(LIMIT);
+    store
 }
 
 #[test]
 fn slack_spares_most_writes_the_totals_and_keeps_memory_near_its_limit() {
     for policy in [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysS3Fifo, EvictionPolicy::VolatileTtl] {
-        let ((store, limit), writes, mut changes) = (with_slack(policy), 400_000, 0);
+        let (store, writes, mut changes) = (limited(policy, true), 400_000, 0);
         let exact = || (0..STRIPES_MAX).map(|index| store.lock(index).used_bytes()).sum::<usize>();
         for number in 0..writes {
             let (now, before) = (at_ms(number as u64), store.settings().used_bytes());
@@ -206,31 +210,33 @@ fn slack_spares_most_writes_the_totals_and_keeps_memory_near_its_limit() {
             write(&store, &name(number), &[b'v'; 100], in_ms(1 << 30), now);
             changes += usize::from(store.settings().used_bytes() != before);
             if number % 1_000 == 0 {
-                assert!(exact() <= limit + limit / 100, "{policy:?}: {}", exact());
+                assert!(exact() <= LIMIT + LIMIT / 100, "{policy:?}: {}", exact());
                 store.advance_frontier(now);
                 (0..STRIPES_MAX).for_each(|index| while store.lock(index).collect(100) {});
                 assert_eq!(store.settings().used_bytes(), exact());
             }
         }
-        assert!(changes < writes / 2 && exact() > limit - limit / 20, "{policy:?}: {changes} changes, {}", exact());
+        assert!(changes < writes / 2 && exact() > LIMIT - LIMIT / 20, "{policy:?}: {changes} changes, {}", exact());
     }
 }
 
 #[test]
-fn slack_costs_no_key_in_use_where_one_stripe_has_nearly_all() {
-    let (store, _) = with_slack(EvictionPolicy::AllKeysLru);
-    // Each key in use lies among a few that are not.
-    (0..KEYS).for_each(|number| _ = write(&store, &name(number), b"v", None, at_ms(0)));
-    for number in 0..40_000 {
-        let now = at_ms(1_000 + number * 100);
-        store.advance_frontier(now);
-        store.make_room(now.wall).expect("all values may go");
-        write(&store, format!("{{tag}}{number}").as_bytes(), &[b'v'; 1_000], None, now);
-        if number % 100 == 0 {
-            (0..KEYS).step_by(2).for_each(|number| read(&store, number, now));
+fn lru_keeps_the_keys_in_use_while_one_hash_tag_has_nearly_all() {
+    for (has_slack, bytes) in [(false, 1_000), (true, 1_000), (true, 200)] {
+        let store = limited(EvictionPolicy::AllKeysLru, has_slack);
+        // Each key in use lies among a few that are not.
+        (0..KEYS).for_each(|number| _ = write(&store, &name(number), b"v", None, at_ms(0)));
+        for number in 0..(LIMIT + LIMIT / 4) / bytes {
+            let now = at_ms(1_000 + number as u64 * 100);
+            store.make_room(now.wall).expect("all values may go");
+            write(&store, format!("{{tag}}{number}").as_bytes(), &vec![b'v'; bytes], None, now);
+            if number % 500 == 0 {
+                store.advance_frontier(now);
+                (0..KEYS).step_by(2).for_each(|number| read(&store, number, now));
+            }
         }
+        assert!(store.counters().evicted > 5_000);
     }
-    assert!(store.counters().evicted > 5_000);
 }
 
 /// Transfers everything that `feed` sends into `to`.
