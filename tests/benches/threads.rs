@@ -2,8 +2,7 @@
 //!
 //! Two linked regions have a primary, a replica and a gateway each. One primary gets pipelines of 16. A thread that does
 //! a share `s` of the work limits its process to `1 / s` times the speed of one core, however many cores there are. The
-//! replication thread waits for its crew, so its limit also counts one thread's part of that work. What a thread takes
-//! in an idle process does not grow with the load, and is left out.
+//! replication thread waits for its crew, so its limit also counts one thread's part of that work.
 //!
 //! On a few cores the replication thread mostly keeps up without its crew. So each load also runs with a *backlog*: the
 //! links are down until the writes are done.
@@ -15,17 +14,12 @@
 #[allow(dead_code, reason = "another bench uses the rest")]
 mod flood;
 
-use std::{
-    collections::BTreeMap,
-    env,
-    net::SocketAddr,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, env, net::SocketAddr, thread, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use flood::{Flood, Request};
 use meridian_tests::{Lab, thread_times};
+use redis::{Client, cmd};
 
 const KEYS: u64 = 1_000_000;
 const REQUESTS: [Request; 4] =
@@ -33,7 +27,6 @@ const REQUESTS: [Request; 4] =
 const COMMANDS: u64 = 1_000_000;
 /// Some threads end when their work does, so they are looked at so often.
 const LOOK: Duration = Duration::from_millis(40);
-const IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// The kind of each thread, and its processor time in seconds.
 type Threads = BTreeMap<u32, (String, f64)>;
@@ -44,32 +37,24 @@ fn main() -> Result<()> {
         let threads =
             [format!("--node-set=node.workers={workers}"), format!("--gateway-set=gateway.threads={workers}")];
         let shape = ["--regions=us-east,eu-west", "--primaries=1", "--replicas=1", "--gateways=1"];
-        let lab = Lab::start(&[&shape[..], &threads.each_ref().map(String::as_str)].concat())?;
+        let redial = ["--node-set=gateway.reconnect_max=200ms"];
+        let lab = Lab::start(&[&shape[..], &redial, &threads.each_ref().map(String::as_str)].concat())?;
         let (from, to) = (&lab.regions[0], &lab.regions[1]);
         let (sender, receiver) = (from.primaries()?[0], to.primaries()?[0]);
         let (port, pids) = (sender.addr.parse::<SocketAddr>()?.port(), [sender.pid, to.gateways[0].pid, receiver.pid]);
-        let idle = measure(&pids, || {
-            thread::sleep(IDLE_TIME);
-            Ok(())
-        })?;
         for request in REQUESTS {
             let flood = Flood::new(request, KEYS, 16);
-            for (state, label) in [("up", "keeping up"), ("reset", "with a backlog")] {
-                let began = Instant::now();
-                let used = measure(&pids, || {
-                    set_links(&lab, state)?;
-                    let sent = flood.send_all(port, COMMANDS);
-                    set_links(&lab, "up").and(sent)?;
-                    lab.until_caught_up()
-                })?;
-                let idle_times = began.elapsed().div_duration_f64(IDLE_TIME);
+            let write = || flood.send_all(port, COMMANDS);
+            let keeping_up = measure(&pids, || write().and_then(|()| until_copied(port)))?;
+            let mut behind = Vec::new();
+            let sending = measure(&pids[..1], || {
+                set_links(&lab, "reset").and_then(|()| write())?;
+                behind = measure(&pids[1..], || set_links(&lab, "up").and_then(|()| until_copied(port)))?;
+                Ok(())
+            })?;
+            for (label, used) in [("keeping up", keeping_up), ("with a backlog", [sending, behind].concat())] {
                 println!("{workers} workers, {}, {label}", request.0);
-                for ((role, mut used), idle) in
-                    ["primary", "other gateway", "other primary"].iter().zip(used).zip(&idle)
-                {
-                    for (id, (_, time)) in &mut used {
-                        *time = (*time - idle.get(id).map_or(0.0, |(_, idle)| idle * idle_times)).max(0.0);
-                    }
+                for (role, used) in ["primary", "other gateway", "other primary"].iter().zip(used) {
                     println!("  {role:<14}{}", shares(&used, workers));
                 }
             }
@@ -80,6 +65,14 @@ fn main() -> Result<()> {
 
 fn set_links(lab: &Lab, state: &str) -> Result<()> {
     lab.pairs().try_for_each(|(from, to)| lab.wan.change(&from.name, &to.name, &serde_json::json!({ "state": state })))
+}
+
+/// Waits for the other region, without the work that its status would take.
+fn until_copied(port: u16) -> Result<()> {
+    let connection = &mut Client::open(("127.0.0.1", port))?.get_connection()?;
+    cmd("SET").arg(&["last", "write"]).exec(connection)?;
+    ensure!(cmd("REGION").arg("WAIT").arg(1).arg(60_000).query::<u64>(connection)? == 1, "the other region is behind");
+    Ok(())
 }
 
 /// Returns the time that the threads of each process take during some work.
