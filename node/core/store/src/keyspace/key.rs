@@ -393,7 +393,7 @@ impl Key<'_> {
     #[inline]
     pub fn add_to_counter(&mut self, amount: &[u8], takes: &dyn Fn(&[u8]) -> bool) -> Option<Result<Amount, HeapFull>> {
         let is_linked = self.stripe.settings.has_known_peers();
-        is_linked.then(|| self.stripe.add_to_counter(self.at, self.stored, (amount, takes), self.now))?
+        is_linked.then(|| self.stripe.add_to_counter(self.at, self.stored, amount, takes, self.now))?
     }
 
     /// Adds an amount to the number in a string, which has this expiry. `sum` is the result by the value that was

@@ -18,7 +18,8 @@ impl Stripe {
         &mut self,
         at: Address,
         key: &[u8],
-        (amount, takes): (&[u8], &dyn Fn(&[u8]) -> bool),
+        amount: &[u8],
+        takes: &dyn Fn(&[u8]) -> bool,
         now: Time,
     ) -> Option<Result<Amount, HeapFull>> {
         let is_shared = self.fetches(key, now) && self.settings.takes_collections(now);

@@ -36,7 +36,7 @@ impl Stripe {
         now: Time,
     ) -> Result<Option<Amount>, EditError> {
         let is_shared = self.sharing(key) == Sharing::Regions && self.settings.takes_collections(now);
-        if is_shared && let Some(added) = self.add_to_counter(at, key, (amount, &|_| true), now) {
+        if is_shared && let Some(added) = self.add_to_counter(at, key, amount, &|_| true, now) {
             return added.map(Some).map_err(|HeapFull| EditError::HeapFull);
         }
         if !is_shared || !self.can_be(Shape::Counter, at, key, now) {
