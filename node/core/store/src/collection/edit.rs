@@ -277,15 +277,16 @@ impl<'e> Edit<'e> {
     pub fn add(&mut self, name: &[u8], amount: &[u8], sum: &[u8]) -> Amount {
         self.begin_put();
         let Collection { head, members } = self.collection;
+        let (held, found) = if self.sharing == Sharing::Regions { members.find(name) } else { (None, None) };
         let counted = || {
             let times = [self.settled, if head.is_lacking() { head.missing() } else { head.dropped }];
-            Tally::count(members.view().member(name).as_ref(), self.shape, amount, (self.stamp, self.now), times)
+            Tally::count(held.as_ref(), self.shape, amount, (self.stamp, self.now), times)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
         let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());
         let plain = Member { tally: &kept, ..Member::plain(name, Some(sum), self.stamp) };
         let member = written.as_ref().map_or(plain, |it| it.member(name));
-        members.set(member);
+        members.set_over(member, found);
         if head.is_lacking() {
             // Finality: a missing write may have ended the older shares of a hidden sum.
             return Tally::of(Some(member)).sum_after(self.shape, head.missing()).unwrap_or_else(|| sum.into());

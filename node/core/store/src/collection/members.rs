@@ -4,7 +4,7 @@
 //! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire, and in a stream
 //! the pending entries by their consumers. It is derived, and never sent.
 
-use std::{cell::RefCell, mem, time::Duration};
+use std::{cell::RefCell, mem, ops::Range, time::Duration};
 
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
@@ -401,6 +401,34 @@ impl Members {
     pub(super) fn set(&mut self, member: Member<'_>) -> bool {
         self.has_endings |= ending::is_in(member.tally);
         (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member))
+    }
+
+    /// Returns a member. Also returns where it lies, if it is a live one of a small hash or set.
+    #[inline]
+    pub(super) fn find(&self, name: &[u8]) -> (Option<Member<'_>>, Option<Range<usize>>) {
+        if self.large.is_some() || !matches!(self.shape, Shape::Hash | Shape::Set) {
+            return (self.view().member(name), None);
+        }
+        let leaf = Leaf(&self.packed.0.bytes);
+        let Ok(packed) = leaf.seek(Order::Hashed, name, 0).1 else { return (None, None) };
+        (Some(leaf.unpack(&packed)), packed.value.map(|_| packed.span))
+    }
+
+    /// As [`set`](Self::set), for a member that was just [found](Self::find). It may need no second search.
+    #[inline]
+    pub(super) fn set_over(&mut self, member: Member<'_>, found: Option<Range<usize>>) {
+        let Some(span) = found else {
+            self.set(member);
+            return;
+        };
+        self.has_endings |= ending::is_in(member.tally);
+        let (page, summary) = &mut self.packed;
+        (summary.all, summary.live) = (summary.all - 1, summary.live - 1);
+        page.splice((0, span), 0, Some(&member));
+        summary.add(&member);
+        if page.bytes.len() > PACKED_BYTES_MAX {
+            self.enlarge();
+        }
     }
 
     /// As [`set`](Self::set), for a plain write with the greatest stamp. No trim ends that.

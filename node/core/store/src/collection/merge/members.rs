@@ -116,7 +116,7 @@ impl Collection {
                 && held.stamp < member.stamp
                 && member.stamp <= gone
         };
-        let held = if is_new { None } else { self.members.view().member(&member.name) };
+        let (held, found) = if is_new { (None, None) } else { self.members.find(&member.name) };
         let is_accepted = match held.filter(|held| !says_nothing(held)) {
             // The usual case of increments. Merging the tallies would give the member as it was sent.
             Some(held)
@@ -130,7 +130,7 @@ impl Collection {
                     self.head.note(write);
                     merged.note(write);
                 }
-                self.members.set(member);
+                self.members.set_over(member, found.clone());
                 false
             }
             held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
@@ -190,7 +190,7 @@ impl Collection {
             }
         };
         if is_accepted {
-            self.members.set(member);
+            self.members.set_over(member, found);
             self.head.note(member.stamp);
             merged.note(member.stamp);
         }
