@@ -258,6 +258,9 @@ pub const COPY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The least time between two answers of a feed between nodes, unless a client waits for them. Each wakes the sender.
 pub const FEED_ANSWER_DELAY: Duration = Duration::from_millis(10);
 
+/// The same once only heartbeats have arrived for some seconds: every third one is answered.
+pub const FEED_IDLE_ANSWER_DELAY: Duration = Duration::from_millis(120);
+
 /// The longest pause before a node connects to another again for a feed. It is short, since a disconnected replica
 /// reduces safety, and a region has few replicas.
 pub const FEED_RECONNECT_MAX: Duration = Duration::from_millis(500);

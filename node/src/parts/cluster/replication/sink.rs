@@ -32,6 +32,7 @@ pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, endi
         timeout: FEED_ABANDONED_AFTER,
         authority: Authority::Everything,
         answer_delay: FEED_ANSWER_DELAY,
+        idle_answer_delay: shared.intervals.idle_answer_delay,
         // A new primary begins ahead of its clock, and a replica issues no stamps.
         max_drift: Duration::from_secs(u64::from(u32::MAX)),
         ..ReceiverOptions::new(origin, shared.store.matrix().birth(origin))

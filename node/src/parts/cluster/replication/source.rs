@@ -20,7 +20,9 @@ use node_store::{Claim, Feed, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::{Followers, Shared, Target};
-use crate::limits::{FAREWELL, FEED_ANSWER_DELAY, FEED_RECONNECT_MAX, FEED_SILENCE_MAX, FRONTIER_INTERVAL};
+use crate::limits::{
+    FAREWELL, FEED_ANSWER_DELAY, FEED_IDLE_ANSWER_DELAY, FEED_RECONNECT_MAX, FEED_SILENCE_MAX, FRONTIER_INTERVAL,
+};
 
 /// Keeps a connection until everything was sent or `ending` is cancelled.
 pub(super) async fn serve(shared: &Shared, target: Target, ending: &CancellationToken) {
@@ -54,6 +56,7 @@ impl Shared {
 pub(super) struct Intervals {
     batch_delay: Duration,
     idle_heartbeat: Duration,
+    pub(super) idle_answer_delay: Duration,
 }
 
 impl Intervals {
@@ -63,6 +66,7 @@ impl Intervals {
         Self {
             batch_delay: gateway.batch_delay.min(STRETCHED_DELAY_MAX),
             idle_heartbeat: gateway.idle_heartbeat.min(silence_max / 2),
+            idle_answer_delay: FEED_IDLE_ANSWER_DELAY.min(silence_max / 4),
         }
     }
 }
