@@ -126,7 +126,9 @@ impl Collection {
             sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
         // Such writes have ended only members that are in doubt anyway.
         let is_for_good = piece.ends_only_seen && facts.own_region_if_only_peer().is_some();
-        if is_served && (is_echo || is_for_good) && !facts.is_copy() {
+        // A write stays: an eviction that keeps all members still hides them, by a `lost` right after `cleared`.
+        let is_nominal = lost <= head.cleared.time.next();
+        if is_served && (is_echo || is_for_good || is_nominal) && !facts.is_copy() {
             // Nothing is waited for. A region that has more answers a copy with its own.
             merged.is_missed |= head.resent.time <= lost;
         } else {
