@@ -150,6 +150,10 @@ const _: () = assert!(ATTACH_INTERVAL.as_millis() * 5 <= node_cluster::limits::G
 /// A node with fewer workers has no crew. One thread keeps up with them, and a crew costs a tenth more processor time.
 pub(crate) const CREW_THREADS_MIN: usize = 4;
 
+/// How much of `maxmemory` a crew needs for each thread, whose buffers take some megabytes. Policy: under a lower limit,
+/// replication stays on one thread.
+pub(crate) const CREW_MEMORY_PER_THREAD: usize = 64 * 1024 * 1024;
+
 #[cfg(test)]
 mod tests {
     use super::{LEAVE_MAX, STOP_MAX};

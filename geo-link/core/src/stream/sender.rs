@@ -486,11 +486,9 @@ impl Sender {
         let has_crew = store.crew().is_some() && self.version >= SECTIONS_SINCE && !self.pace.is_limited();
         let is_surging = has_crew && self.surge.is_on(now.monotonic);
         self.schedule.stretch(if is_surging { BATCH_STRETCH_MAX } else { store.settings().batch_stretch() });
-        if has_crew {
-            let is_due = self.is_behind(feed, store, now) && self.body.is_empty() && self.overtaking.is_empty();
-            self.filling = is_due.then(|| Arc::new(Filling::new(self.options.clone())));
-            feed.set_sections(self.filling.clone().map(|filling| filling as _));
-        }
+        let is_due = has_crew && self.is_behind(feed, store, now) && self.body.is_empty() && self.overtaking.is_empty();
+        self.filling = is_due.then(|| Arc::new(Filling::new(self.options.clone())));
+        feed.set_sections(self.filling.clone().map(|filling| filling as _));
         if now.monotonic >= self.orphans_queued + ORPHANS_INTERVAL {
             self.orphans_queued = now.monotonic;
             feed.queue_orphans(store);

@@ -7,6 +7,11 @@ pub trait Crew: Send + Sync {
     /// Returns the number of threads.
     fn threads(&self) -> usize;
 
+    /// Returns the least memory limit under which the threads are worth the memory that they take, in bytes.
+    fn max_memory_min(&self) -> usize {
+        0
+    }
+
     /// Calls `work` on so many threads at once, or on fewer, and waits for them.
     fn run(&self, threads: usize, work: &(dyn Fn() + Sync));
 }

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use node_store::Crew;
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
-use crate::limits::CREW_THREADS_MIN;
+use crate::limits::{CREW_MEMORY_PER_THREAD, CREW_THREADS_MIN};
 
 /// See the module documentation.
 pub(super) struct Pool {
@@ -29,6 +29,10 @@ impl Pool {
 impl Crew for Pool {
     fn threads(&self) -> usize {
         self.threads
+    }
+
+    fn max_memory_min(&self) -> usize {
+        self.threads * CREW_MEMORY_PER_THREAD
     }
 
     fn run(&self, threads: usize, work: &(dyn Fn() + Sync)) {

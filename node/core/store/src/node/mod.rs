@@ -212,9 +212,10 @@ impl Store {
         _ = self.crew.set(Box::new(crew));
     }
 
-    /// Returns those threads, if there are any.
+    /// Returns those threads, if there are any and the memory limit has room for them.
     pub fn crew(&self) -> Option<&dyn Crew> {
-        self.crew.get().map(|crew| &**crew)
+        let limit = self.settings.max_memory();
+        self.crew.get().map(|crew| &**crew).filter(|crew| limit == 0 || limit >= crew.max_memory_min())
     }
 
     /// Lets the totals of memory lag a little behind the stripes. With many workers, each write would otherwise wait for
