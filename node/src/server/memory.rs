@@ -70,6 +70,9 @@ pub const LOG_RECORDS_MIN: u64 = 1 << 16;
 /// over the limit if the process holds a fifth more memory than it uses.
 const YIELD_FACTOR: usize = 8;
 
+/// About what each thread of a crew holds in buffers during a backlog.
+const CREW_BUFFER_BYTES: usize = 2 * 1024 * 1024;
+
 /// The minimum share of the limit for entries, as a divisor. Policy: if the process needs more than the rest for other
 /// purposes, it exceeds the limit instead of losing the cache.
 const ENTRIES_SHARE_MIN: usize = 2;
@@ -171,7 +174,8 @@ impl MemoryLimiter {
             allow_huge_pages(wants_huge_pages);
         }
         if limit != 0 {
-            let yielded = || entries_max(limit, counted_bytes(), server.clients.buffer_bytes());
+            let of_crew = server.store.crew().map_or(0, |crew| crew.threads() * CREW_BUFFER_BYTES);
+            let yielded = || entries_max(limit, counted_bytes(), server.clients.buffer_bytes() + of_crew);
             if self.lowering.is_some() {
                 // The first step.
                 _ = server.store.make_room(now);
@@ -400,7 +404,7 @@ fn evict_to(wanted: usize, limit: usize, server: &Server, mut rests: Rests, now:
 }
 
 /// Returns how many bytes of `limit` entries may use in a process that holds `resident` bytes, of which `buffers` are
-/// buffers of clients.
+/// buffers of clients or of a crew.
 ///
 /// Buffers are temporary, so entries give way to them by their size and no more.
 fn entries_max(limit: usize, resident: usize, buffers: usize) -> usize {
