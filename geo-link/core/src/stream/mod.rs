@@ -6,7 +6,7 @@
 //! answers. Published messages travel in a `parcel`, according to the receiver's `interest`, and wait in a `backlog`.
 //! `overtaking` lets small records pass a large one, whose fragments leave within an `allowance`. `silence` decides
 //! when an end gives its peer up. `surge` decides when several threads fill a batch, each a `section` of it (`filling`).
-//! `sections` has several apply them. `ages` measures how late records arrive.
+//! `sections` has several apply them. `ages` measures how late records arrive. `inbox` divides bytes into frames.
 
 mod ages;
 mod allowance;
