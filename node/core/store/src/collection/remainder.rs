@@ -172,7 +172,6 @@ impl Collection {
         merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
-        // The creation is news once. The changes that follow it are many.
         // A source that has got a copy since, and could not take it, asks for another one.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
         // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
@@ -183,9 +182,10 @@ impl Collection {
         // Agreement: the source evicts a patched string and begins a remainder, and this node folds the older patches.
         // They look ended, but live on in the base. Without a whole copy the source would serve only its later patches.
         let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
+        // The creation is answered once. The changes that follow it are many.
         let is_first = match piece.extent {
             Extent::Whole { to: None, .. } => true,
-            Extent::Changes => sent.born > Stamp::ZERO || sent.named > before.named,
+            Extent::Changes => sent.born > Stamp::ZERO || sent.named > before.named.min(head.resent),
             _ => false,
         };
         merged.is_missed |= !has_got_copy
