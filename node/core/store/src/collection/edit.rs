@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
 use smallvec::SmallVec;
 
 use super::{
@@ -20,6 +21,7 @@ use super::{
     view::View,
 };
 use crate::{
+    knowledge::Knowledge,
     limits::{CREATION_REMOVALS_MAX, RETURNS_AWAITED},
     records::Expiry,
     types::sum::Amount,
@@ -65,6 +67,8 @@ pub struct Edit<'e> {
     has_read: bool,
     /// See [`after`](Self::after).
     reading: Option<&'e Reading>,
+    /// See [`in_slot`](Self::in_slot).
+    known: Option<(&'e Knowledge, Slot, &'e [u8])>,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
     has_written: bool,
@@ -90,6 +94,7 @@ impl<'e> Edit<'e> {
             follows: false,
             is_unlinked: false,
             unsent: None,
+            known: None,
             sharing,
             fetches,
             has_read,
@@ -117,6 +122,11 @@ impl<'e> Edit<'e> {
     /// Sets what the stream had when a client last read it.
     pub(crate) const fn after(self, reading: Option<&'e Reading>) -> Self {
         Self { reading, ..self }
+    }
+
+    /// Sets what the node has forgotten in the slot of the key.
+    pub(crate) const fn in_slot(self, knowledge: &'e Knowledge, slot: Slot, key: &'e [u8]) -> Self {
+        Self { known: Some((knowledge, slot, key)), ..self }
     }
 
     /// Notes that the writer has read the members that it removes. Their other writes then stay.
@@ -259,7 +269,11 @@ impl<'e> Edit<'e> {
         tally.end_expired(self.now, self.stamp);
         // What is missing in a young remainder has not ended, and may still come.
         let is_fetching = head.dropped > Time::ZERO && head.gone < head.born.max(head.resent) || head.is_lacking();
-        tally.set_expiry(expiry, self.stamp, if is_fetching { Stamp::ZERO } else { head.gone });
+        let gone = if is_fetching { Stamp::ZERO } else { head.gone };
+        // A write stays: the removal of another field is forgotten early, while an increment of this one is on its way.
+        let of_field =
+            |(here, slot, key): (&Knowledge, _, _)| here.floor_of_name(slot, (key, head.form(self.shape)), name, gone);
+        tally.set_expiry(expiry, self.stamp, self.known.map_or(gone, of_field));
         tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
     }
 

@@ -48,6 +48,15 @@ impl Knowledge {
         self.floor_of(slot, key, has_had, floor)
     }
 
+    /// Returns the part of a collection's `floor` up to which a removal of this member may be forgotten here.
+    pub(crate) fn floor_of_name(&self, slot: Slot, (key, form): (&[u8], Form), name: &[u8], floor: Stamp) -> Stamp {
+        if self.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+            return floor;
+        }
+        let settled = Stamp::last_at(self.settings.frontier()).min(floor);
+        self.floor_of_member(slot, (key, form), true, floor).max(settled)
+    }
+
     /// Returns the part of a slot's `floor` that counts for a record with the stamp `write`.
     ///
     /// A write stays: a relay sends the traces of a region for which it does not vouch. They stand for nothing that is

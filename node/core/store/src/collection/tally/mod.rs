@@ -457,7 +457,7 @@ impl Tally<'_> {
         self.base.filter(is_missing).map(|base| base.stamp)
     }
 
-    /// Takes a client's change of the expiry. What lies under the key's floor `gone`, and is not here, has ended.
+    /// Takes a client's change of the expiry. What lies under the field's floor `gone`, and is not here, has ended.
     pub(super) fn set_expiry(&mut self, expiry: Option<Expiry>, stamp: Stamp, gone: Stamp) {
         let oldest = self.terms().min().unwrap_or(stamp);
         if gone > Stamp::ZERO {

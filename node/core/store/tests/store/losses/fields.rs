@@ -8,7 +8,7 @@ use proptest::{
     sample::select,
 };
 
-use super::{Link, node, replica_of, run, settle, tend};
+use super::{Link, forget_early, node, replica_of, run, settle, tend};
 use crate::support::{at_ms, sampled};
 
 /// Too long for a lapsed field to keep.
@@ -46,6 +46,21 @@ fn expiry_undoes_no_write_of_another_region() {
                 agree_on(&regions, 100, expected);
             }
         }
+    }
+}
+
+#[test]
+fn removal_that_was_forgotten_early_lets_an_expiry_end_only_the_increments_of_its_own_field() {
+    for (removed, expected) in [("g", "111 :8990"), ("f", "100 :8990")] {
+        let regions = regions_with(&["HSET h g 1 other 1"]);
+        run(&regions[1], "HINCRBY h f 1", 10);
+        run(&regions[0], "HINCRBY h f 10", 11);
+        run(&regions[0], &format!("HDEL h {removed}"), 12);
+        forget_early(&regions[0], 13);
+        run(&regions[0], "HINCRBY h f 100", 14);
+        run(&regions[0], "HPEXPIRE h 9000 FIELDS 1 f", 14);
+        settle(&[&regions[0], &regions[1]], 20);
+        assert_eq!(regions.each_ref().map(|store| field(store, "f", 24)), [expected; 2]);
     }
 }
 
