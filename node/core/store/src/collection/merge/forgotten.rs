@@ -110,14 +110,7 @@ impl Collection {
     pub(super) fn mirrors(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let (head, sent) = (&self.head, &piece.head);
         let has_folded_first = head.base > sent.base && head.born >= sent.named;
-        // Each increment of a counter comes as a whole copy.
-        let is_increment = || {
-            piece.shape == Shape::Counter
-                && head.born == sent.named
-                && !head.is_lacking()
-                && head.latest.iter().all(|write| sent.latest.covers(write))
-        };
-        facts.is_copy() && !is_increment() && !has_folded_first
+        facts.is_copy() && !has_folded_first
     }
 
     /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those
@@ -167,8 +160,11 @@ impl Collection {
             let terms = tally.terms_in_doubt(&theirs, gone);
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
-            let was_held =
-                |term: &Stamp| piece.is_whole() && term.time > piece.head.dropped && facts.source_has_seen(*term);
+            // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
+            let was_held = |term: &Stamp| {
+                let is_told = facts.sender.seen.is_some() || !piece.has_source();
+                piece.is_whole() && is_told && term.time > piece.head.dropped && facts.source_has_seen(*term)
+            };
             let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
