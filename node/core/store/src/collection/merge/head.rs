@@ -220,7 +220,7 @@ impl Collection {
     /// The delete may also be an expiry that the primary has not carried out yet, so call this before merging expiries.
     fn undo_forgotten_delete(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
-        let is_old = cleared <= sent.gone || facts.is_settled(cleared);
+        let is_old = piece.is_whole() || cleared <= sent.gone || facts.is_settled(cleared);
         let is_forgotten = facts.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
         if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.oldest() <= cleared) {
             self.head.cleared = sent.cleared;
