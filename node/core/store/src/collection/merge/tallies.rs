@@ -54,9 +54,10 @@ impl Collection {
         {
             return;
         }
-        merged.is_regained |= joined.writes().eq(held.writes()) && joined.terms().ne(held.terms());
+        let is_new = |write: &Stamp| held.writes().all(|known| known != *write);
+        merged.is_regained |= !joined.writes().any(|write| is_new(&write)) && joined.terms().ne(held.terms());
         joined.missing().into_iter().for_each(|value| head.lack(value));
-        for write in joined.writes().filter(|write| !held.writes().any(|known| known == *write)) {
+        for write in joined.writes().filter(is_new) {
             head.note(write);
             merged.note(write);
         }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clock::Time;
 use node_protocol::slot::{Slot, SlotRange};
-use node_store::{Feed, Intake, Scope, Store};
+use node_store::{Claim, Feed, Intake, Scope, Store};
 
-use super::{Link, copies::move_slot, members, node, replica_of, run, send_all, settle};
+use super::{Link, copies::move_slot, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask};
 use crate::support::{at_ms, nodes::replica_among, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -95,4 +95,18 @@ fn stale_successor_gets_the_deletes_of_its_predecessor_before_its_claim_is_known
     Link { from: eu, to: heir, feed, intake: Intake::of_region(None).sent_by(region(2)), values: 0 }.flow(25_001);
     assert_eq!(run(heir, "MGET {t}kept {t}deleted", 25_001), ["v"]);
     assert_eq!(members(heir, 25_001), ["a"]);
+}
+
+#[test]
+fn successor_that_has_forgotten_another_member_takes_the_last_writes_of_its_predecessor() {
+    let [former, eu, heir] = &[1, 2, 1].map(|id| node(id, 2, 100));
+    run(former, "SADD {t}k a", 1);
+    Link::new(former, eu, 2).flow(2);
+    heir.begin_incarnation(origin(1, 1), at_ms(10).wall, at_ms(10).wall);
+    ["SADD {t}k b c", "SREM {t}k b"].iter().zip(11..).for_each(|(line, ms)| _ = run(heir, line, ms));
+    forget_early(heir, 20);
+    eu.update_matrix(|matrix| matrix.announce(heir.origin(), at_ms(10).wall, &Claim::all()));
+    Link::new(eu, heir, 30).flow(30);
+    let ms = settle_and_ask(&[heir, eu], 40);
+    assert_eq!([heir, eu].map(|store| members(store, ms)), [["a", "c"]; 2]);
 }

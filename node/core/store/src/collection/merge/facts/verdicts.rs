@@ -53,7 +53,7 @@ impl Facts<'_> {
         let is_ahead = stamp.time > here.seen().least_of_regions(slot, region);
         // The watermark of another primary of that region may have passed the write.
         let was_here = !head.is_partial() && head.latest.covers(stamp) && here.is_newcomer(slot, stamp.origin.region());
-        if has_had && stamp.origin != here.origin() && (is_ahead || was_here) {
+        if has_had && stamp.origin.region() != here.origin().region() && (is_ahead || was_here) {
             // Finality: the write arrived without a watermark before its region was removed, and has ended here since.
             return Verdict::Removed;
         }
