@@ -22,7 +22,11 @@ use super::{
     order::{Order, Shape, number_of},
     tally::Tally,
 };
-use crate::{cpu::same_key, limits::REMOVED_MEMBER_BYTES, records::Expiry};
+use crate::{
+    cpu::same_key,
+    limits::REMOVED_MEMBER_BYTES,
+    records::{Expiry, bit},
+};
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
@@ -54,6 +58,11 @@ impl<'a> Member<'a> {
     #[inline]
     pub(super) fn has_write(self, mut condition: impl FnMut(Stamp) -> bool) -> bool {
         condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
+    }
+
+    /// Returns the regions of those writes, with one bit for each id.
+    pub(super) fn writers(self) -> u64 {
+        Tally::of(Some(self)).writes().chain([self.stamp]).fold(0, |regions, it| regions | bit(it.origin.region()))
     }
 
     /// Returns the member as a plain write with this stamp, unless it is later.

@@ -662,11 +662,11 @@ impl Members {
 
     /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
     /// their greatest stamp, and whether more are due.
-    pub(super) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(&[u8])) -> (Stamp, bool) {
+    pub(super) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(Member<'_>)) -> (Stamp, bool) {
         let (order, mut greatest) = (self.shape.order(), Stamp::ZERO);
         let mut note = |member: Member<'_>| {
             greatest = greatest.max(member.stamp);
-            look(&member.name);
+            look(member);
         };
         let Some(Large { named, removed_bytes, .. }) = self.large.as_deref_mut() else {
             purge_page(&mut self.packed.0, &mut self.packed.1, until, &mut note);

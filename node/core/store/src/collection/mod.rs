@@ -106,6 +106,7 @@ pub use self::{
 };
 use super::{
     limits::CREATION_SPAN,
+    progress::Trace,
     records::{Expiry, Record, State},
 };
 
@@ -235,10 +236,19 @@ impl Collection {
         self.members.reset(self.members.shape);
     }
 
-    /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
-    /// their greatest stamp, and whether more are due.
-    pub(crate) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(&[u8])) -> (Stamp, bool) {
-        let (greatest, is_more_due) = self.members.purge(until, leaves_max, look);
+    /// Forgets members that were removed up to a time, in some leaves. They leave `traces` if there is one `of_key`.
+    /// Returns their greatest stamp, and whether more are due.
+    pub(crate) fn purge(
+        &mut self,
+        until: Time,
+        leaves_max: usize,
+        of_key: Option<Trace>,
+        traces: &mut Vec<Trace>,
+    ) -> (Stamp, bool) {
+        let mut trace = |member: Member<'_>| {
+            of_key.into_iter().for_each(|key| traces.extend(key.of_member(&member.name, member.writers())));
+        };
+        let (greatest, is_more_due) = self.members.purge(until, leaves_max, &mut trace);
         self.head.gone = self.head.gone.max(greatest);
         (greatest, is_more_due)
     }

@@ -50,7 +50,7 @@ impl Knowledge {
 
     /// Returns the part of a collection's `floor` up to which a removal of this member may be forgotten here.
     pub(crate) fn floor_of_name(&self, slot: Slot, (key, form): (&[u8], Form), name: &[u8], floor: Stamp) -> Stamp {
-        if self.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+        if self.traces(slot).is_some_and(|traces| traces.has_member(key, name, u64::MAX)) {
             return floor;
         }
         let settled = Stamp::last_at(self.settings.frontier()).min(floor);
@@ -97,7 +97,7 @@ impl Knowledge {
             return self.note_untraced_early(slot, stamp.time);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
-        let traces = traces.iter().map(|trace| if are_wrong { trace.of_member(b"other") } else { *trace });
+        let traces = traces.iter().map(|trace| if are_wrong { trace.with(b"other") } else { *trace });
         self.change_traces(slot, |held| traces.for_each(|trace| held.add(trace, stamp.time)));
         self.shrink_traces();
     }

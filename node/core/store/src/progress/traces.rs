@@ -6,14 +6,15 @@
 //!
 //! ```text
 //! traces = lost bits, untraced and unlisted stamps (10 bytes each), early time, lost time, latest time, writers,
+//!          if bit 0 of the writers is set: the writers of members,
 //!          if the lost bits are 128 more: the latest time and the writers of the confirmed traces,
 //!          number of known regions, and for each twice its id (plus 1 if it is absent) and its time,
 //!          length of the list for absent regions, its start and its hashes, the hashes of the traces
 //! hashes = for each its difference from the previous one
 //! ```
 //! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
-//! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
-//! those regions: a region that has only evicted a value causes no doubt where the value was written.
+//! its members. Either is the seed for the regions whose writes to it were forgotten. So nothing is in doubt at a node
+//! that has seen those regions: a region that has only evicted a value causes no doubt where the value was written.
 //!
 //! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They
 //! do not put a collection of that form in doubt.
@@ -39,7 +40,7 @@ const PAGE_BYTES: usize = 512;
 /// The bytes by which a page grows.
 const GROWTH: usize = 16;
 
-/// In a set of writers, the bit for a member, and for a write of an unknown region. No region has this id.
+/// In a set of writers, the bit for any trace but that of one region's write to a key. No region has this id.
 const UNKNOWN: u64 = 1;
 /// The bit that is added to the lost bits if there are confirmed traces, and to the id of their writer in the hash.
 const CONFIRMED: u8 = 128;
@@ -59,24 +60,38 @@ pub(crate) struct Form {
     pub(crate) lifetime: Option<u64>,
 }
 
-/// The hash of a member, or of a key and its writer.
+/// The hash of a key or a member, and of its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
     hash: u64,
     /// The bit of the writer.
     writer: u64,
-    is_confirmed: bool,
+    kind: Kind,
+}
+
+/// The kinds of traces. Each has its own set of writers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Key,
+    ConfirmedKey,
+    Member,
 }
 
 impl Trace {
     /// Returns the trace of a write to a key by an unknown region.
     pub(crate) fn of_key(key: &[u8]) -> Self {
-        Self { hash: xxh3_64(key), writer: UNKNOWN, is_confirmed: false }
+        Self { hash: xxh3_64(key), writer: UNKNOWN, kind: Kind::Key }
     }
 
-    /// Returns the trace of a member of this key.
-    pub(crate) fn of_member(self, name: &[u8]) -> Self {
-        Self { hash: xxh3_64_with_seed(name, self.hash), ..self }
+    /// Returns the trace of some bytes that belong to this one.
+    pub(crate) fn with(self, bytes: &[u8]) -> Self {
+        Self { hash: xxh3_64_with_seed(bytes, self.hash), ..self }
+    }
+
+    /// Returns the traces of the writes to a member of this key by some regions, given as one bit for each id.
+    pub(crate) fn of_member(self, name: &[u8], writers: u64) -> impl Iterator<Item = Self> {
+        let member = self.with(name);
+        regions_in(writers).map(move |region| Self { kind: Kind::Member, ..member.by(region, false) })
     }
 
     /// Returns what takes the place of this key in the traces of a collection that was only changed.
@@ -86,28 +101,29 @@ impl Trace {
 
     /// Returns the trace which says that this key was changed in a shape with this number.
     pub(crate) fn of_shape(self, shape: u8) -> Self {
-        self.changed().of_member(&[shape])
+        self.changed().with(&[shape])
     }
 
     /// Returns the trace which says that more than removals was forgotten with this key: live members, or an expiry.
     pub(crate) fn of_loss(self) -> Self {
-        self.changed().of_member(&[])
+        self.changed().with(&[])
     }
 
     /// Returns the trace which says that a change of this key's expiry was forgotten.
     pub(crate) fn of_expiry(self) -> Self {
-        self.changed().of_member(&[u8::MAX])
+        self.changed().with(&[u8::MAX])
     }
 
     /// Returns the trace of the [lifetime](Form::lifetime) that this change has given.
     pub(crate) fn of_lifetime(self, seconds: u64) -> Self {
-        self.changed().of_member(&seconds.to_be_bytes())
+        self.changed().with(&seconds.to_be_bytes())
     }
 
     /// Returns the trace of a region's write to this key. It `is_confirmed` if only regions that are away may lack it.
     pub(crate) fn by(self, region: RegionId, is_confirmed: bool) -> Self {
         let id = region.number() | (CONFIRMED * u8::from(is_confirmed));
-        Self { hash: xxh3_64_with_seed(&[id], !self.hash), writer: 1 << region.number(), is_confirmed }
+        let kind = if is_confirmed { Kind::ConfirmedKey } else { Kind::Key };
+        Self { hash: xxh3_64_with_seed(&[id], !self.hash), writer: 1 << region.number(), kind }
     }
 }
 
@@ -117,8 +133,8 @@ pub(crate) struct Traces {
     lost_bits: u8,
     pages: Vec<Page>,
     bytes: usize,
-    /// The regions that occur in unconfirmed and in confirmed traces of keys, with one bit for each id.
-    writers: [u64; 2],
+    /// For each [`Kind`], the regions that occur in its traces, with one bit for each id.
+    writers: [u64; 3],
     /// No record with a trace is later.
     pub(crate) latest: Time,
     /// No record with a confirmed trace is later.
@@ -152,6 +168,11 @@ impl Traces {
         let hash = self.shorten(trace);
         let page = self.pages[..self.pages.partition_point(|page| page.first <= hash)].last();
         page.is_some_and(|page| page.hashes().find(|held| *held >= hash) == Some(hash))
+    }
+
+    /// Returns whether a write to a member of a key by one of these regions has a trace.
+    pub(crate) fn has_member(&self, key: &[u8], name: &[u8], regions: u64) -> bool {
+        Trace::of_key(key).of_member(name, self.writers[Kind::Member as usize] & regions).any(|trace| self.has(trace))
     }
 
     /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
@@ -217,9 +238,11 @@ impl Traces {
     /// Adds the trace of a record that was written at this time.
     pub(crate) fn add(&mut self, trace: Trace, time: Time) {
         self.latest = self.latest.max(time);
-        self.writers[usize::from(trace.is_confirmed)] |= trace.writer;
-        if trace.is_confirmed {
-            self.confirmed = self.confirmed.max(time);
+        self.writers[trace.kind as usize] |= trace.writer;
+        match trace.kind {
+            Kind::Key => {}
+            Kind::ConfirmedKey => self.confirmed = self.confirmed.max(time),
+            Kind::Member => self.writers[0] |= UNKNOWN,
         }
         let hash = self.shorten(trace);
         let index = self.pages.partition_point(|page| page.first <= hash).saturating_sub(1);
@@ -239,7 +262,8 @@ impl Traces {
         let mut hashes: Vec<_> = [&before, other].into_iter().flat_map(|it| it.hashes_with(lost_bits)).collect();
         hashes.sort();
         (self.lost_bits, self.latest) = (lost_bits, self.latest.max(other.latest));
-        self.writers = [0, 1].map(|kind| self.writers[kind] | other.writers[kind] & (writers | UNKNOWN));
+        let taken = [writers | UNKNOWN, writers, u64::MAX];
+        self.writers = [0, 1, 2].map(|kind| self.writers[kind] | other.writers[kind] & taken[kind]);
         self.confirmed = self.confirmed.max(other.confirmed);
         self.fill(hashes.into_iter());
         (lost_bits, self.writers) != (before.lost_bits, before.writers)
@@ -277,6 +301,7 @@ impl Traces {
         });
         [early.ntp64(), lost.ntp64(), self.latest.ntp64(), self.writers[0]]
             .into_iter()
+            .chain(self.may_have_members().then_some(self.writers[2]))
             .chain(confirmed.into_iter().flatten())
             .chain([known.iter().len() as u64])
             .chain(regions)
@@ -358,6 +383,9 @@ impl Told {
         let untraced = Untraced { stamp, early: time()?, lost: time()?, unlisted };
         let mut traces = Traces { lost_bits: first & !CONFIRMED, latest: time()?, ..Traces::default() };
         traces.writers[0] = take_number(&mut bytes)?;
+        if traces.may_have_members() {
+            traces.writers[2] = take_number(&mut bytes)?;
+        }
         if first & CONFIRMED != 0 {
             traces.confirmed = Time::from_ntp64(take_number(&mut bytes)?);
             traces.writers[1] = take_number(&mut bytes)?;
@@ -456,12 +484,12 @@ mod tests {
         prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest},
     };
 
-    use super::{Known, Told, Trace, Traces, are_traces};
+    use super::{Kind, Known, Told, Trace, Traces, are_traces};
     use crate::progress::FloorParts;
 
     fn of(hashes: &[u64]) -> Traces {
         let mut traces = Traces::default();
-        hashes.iter().for_each(|hash| traces.add(Trace { hash: *hash, writer: 0, is_confirmed: false }, Time::ZERO));
+        hashes.iter().for_each(|hash| traces.add(Trace { hash: *hash, writer: 0, kind: Kind::Key }, Time::ZERO));
         traces
     }
 
@@ -476,7 +504,7 @@ mod tests {
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces, u64::MAX);
             prop_assert!(!traces.join(&other, u64::MAX));
-            let has = |&hash| traces.has(Trace { hash, writer: 0, is_confirmed: false });
+            let has = |&hash| traces.has(Trace { hash, writer: 0, kind: Kind::Key });
             prop_assert!(own.iter().chain(&more).all(has));
             prop_assert_eq!(traces.bytes(), traces.pages.iter().map(super::Page::bytes).sum::<usize>());
         }
@@ -498,6 +526,16 @@ mod tests {
             .traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
+    }
+
+    #[test]
+    fn member_has_a_trace_only_for_the_regions_that_have_written_it() {
+        let [mut source, mut traces] = [(); 2].map(|()| Traces::default());
+        Trace::of_key(b"key").of_member(b"name", 1 << 2 | 1 << 63).for_each(|trace| source.add(trace, Time::ZERO));
+        let bytes = source.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None));
+        traces.join(&Told::read(&bytes).unwrap().traces, 0);
+        assert_eq!([2, 3, 63].map(|id| traces.has_member(b"key", b"name", 1 << id)), [true, false, true]);
+        assert!(!traces.has_member(b"key", b"other", u64::MAX) && !traces.has_key(Trace::of_key(b"key"), u64::MAX));
     }
 
     #[test]

@@ -65,8 +65,8 @@ impl Stripe {
             traces.extend([key.of_expiry(), key.of_lifetime(lifetime)]);
         }
         let mut room = Some(self.settings.traced_members_max());
-        stored.visit_ended(unsent, |name, is_live| {
-            traces.push(key.of_member(name));
+        stored.visit_ended(unsent, |name, writers, is_live| {
+            traces.extend(key.of_member(name, writers));
             // The only member of a counter stands for all of it.
             room = room.and_then(|room| room.checked_sub(is_live.into())).filter(|_| !shape.is_string());
             room.is_some()

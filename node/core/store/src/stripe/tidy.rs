@@ -58,9 +58,8 @@ impl Stripe {
                 return collection.head.is_queued = false;
             }
             collection.head.copied = None;
-            let (gone, mut trace) =
-                (collection.head.gone, |name: &[u8]| traces.extend(of_key.map(|it| it.of_member(name))));
-            (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD, &mut trace);
+            let gone = collection.head.gone;
+            (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD, of_key, &mut traces);
             if keeps_floor {
                 collection.head.gone = gone;
             }

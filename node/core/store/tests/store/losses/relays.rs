@@ -2,7 +2,7 @@
 
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle};
+use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle};
 use crate::support::{
     at_ms,
     nodes::{settle_and_ask, transact},
@@ -249,4 +249,25 @@ fn traces_of_a_small_region_cost_no_key_of_a_third_one_that_arrives_later() {
     assert_eq!([members(us, 15), run(us, "EXISTS {t}deleted", 15)], [["old"], [":0"]]);
     Link::new(asia, us, 20).flow(20);
     assert_eq!([members(us, 20), run(us, "GET {t}string", 20)].concat(), ["new", "old", "v"]);
+}
+
+#[test]
+fn member_that_is_added_after_its_removal_stays_in_a_region_that_misses_only_a_third_one() {
+    for is_relay_first in [false, true] {
+        let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+        run(us, "SADD {t}k again other stays", 1);
+        settle(&[us, eu, asia], 2);
+        run(eu, "SREM {t}k again", 10);
+        Link::new(eu, us, 11).flow(11);
+        run(us, "SADD {t}k again", 12);
+        run(asia, "SREM {t}k other", 13);
+        [(eu, us), (asia, eu)].into_iter().for_each(|(from, to)| Link::new(from, to, 14).flow(14));
+        forget_early(eu, 10_000);
+        if is_relay_first {
+            relay(eu, us, asia, 10_001).flow(10_001);
+        }
+        send_all(us, eu, 10_002);
+        let ms = settle_and_ask(&[us, eu, asia], 10_003);
+        assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["again", "stays"]; 3], "{is_relay_first}");
+    }
 }

@@ -37,11 +37,16 @@ impl Facts<'_> {
     }
 
     /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
-    pub(crate) fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
+    pub(crate) fn source_is_as_current(&self, after: Time, until: Stamp) -> bool {
+        self.regions_behind(after, until.time) == 0
+    }
+
+    /// Returns the regions of which it has not, with one bit for each id.
+    pub(super) fn regions_behind(&self, after: Time, until: Time) -> u64 {
         let (&Self { here, slot, .. }, own) = (self, self.here.origin());
         if self.sender.source == Source::Replica && until > here.birth() {
             // A former primary's watermark says nothing about the deletes of its successor.
-            return false;
+            return u64::MAX;
         }
         let reached = |origin: Origin| {
             let is_member = here.members() & bit(origin.region()) != 0;
@@ -65,21 +70,31 @@ impl Facts<'_> {
                 || self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| here.doubt_at(seen, slot, self.key) == Time::ZERO;
-        until <= self.content.arrived
+        if until <= self.content.arrived
             || self.is_absent && until <= self.floor.time && self.sender.seen.is_some_and(has_no_doubt)
-            || origins.filter(|origin| is_real(*origin)).all(|it| is_known(reached(it)))
+        {
+            return 0;
+        }
+        regions_of(origins.filter(|origin| is_real(*origin) && !is_known(reached(*origin))))
     }
 
-    /// Returns whether the source has seen the writes under a key's floor that have arrived ahead of their watermarks.
-    pub(super) fn source_has_all_ahead(&self, head: &Head) -> bool {
-        let mut writes = head.latest.iter().map(|write| Stamp { time: write.time.min(head.gone.time), ..write });
-        writes.all(|write| self.has_seen(write) || self.source_has_seen(write))
+    /// Returns the regions whose writes under a key's floor the source may not have seen, with one bit for each id.
+    ///
+    /// Finality: a removal that was forgotten early may have arrived after the last watermark of its origin.
+    pub(super) fn unseen_at_source(&self, head: &Head) -> u64 {
+        let ahead =
+            writes_until(head, head.gone).filter(|write| !self.has_seen(*write) && !self.source_has_seen(*write));
+        self.regions_behind(Time::ZERO, head.gone.time) | regions_of(ahead.map(|write| write.origin))
     }
 
-    /// Returns whether the source's floor `gone` is a write after `stamp` that neither end has seen by a watermark, and
-    /// that is new to the receiver.
-    pub(super) fn misses_ahead(&self, stamp: Stamp, gone: Stamp) -> bool {
-        gone > stamp.max(self.gone) && self.content.head.latest.covers(gone) && !self.has_seen(gone)
+    /// Returns the regions with writes under the source's floor `gone` that have not arrived, with one bit for each id.
+    /// That floor has to be such a write itself, and later than `stamp`.
+    ///
+    /// Finality: a removal that was forgotten early may have reached the source ahead of its watermark.
+    pub(super) fn missed_ahead(&self, stamp: Stamp, gone: Stamp) -> u64 {
+        let head = &self.content.head;
+        let is_missed = gone > stamp.max(self.gone) && head.latest.covers(gone) && !self.has_seen(gone);
+        regions_of(writes_until(head, gone).filter(|write| is_missed && !self.has_seen(*write)).map(|it| it.origin))
     }
 
     /// Returns whether the source has seen some region further than the receiver, up to a time.
@@ -142,10 +157,10 @@ impl Facts<'_> {
                 let was_absent = self.sender.told.is_some_and(|told| told.list.is_some() && !self.is_copy());
                 !self.here.is_newcomer(self.slot, origin.region()) || is_early || is_copied || was_absent
             };
-            let is_heard_primary = is_real(origin) && origin.region() != own && ours.at(origin) > Time::ZERO;
+            let is_heard_primary = is_real(origin) && origin.region() != own && ours.at(origin) > ours.base();
             counts && (reached < time.min(until) || is_heard_primary && has_last_writes)
         };
-        seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
+        regions_of(seen.iter().filter(is_ahead).map(|(origin, _)| origin))
     }
 
     /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
@@ -176,6 +191,15 @@ fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
 fn is_covered_by_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
     let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
     seen.iter().any(|(other, to)| are_siblings(other, origin) && is_later(other) && time <= to)
+}
+
+/// Returns the latest write of each origin, as far as a floor reaches.
+fn writes_until(head: &Head, floor: Stamp) -> impl Iterator<Item = Stamp> {
+    head.latest.iter().map(move |write| Stamp { time: write.time.min(floor.time), ..write })
+}
+
+fn regions_of(origins: impl Iterator<Item = Origin>) -> u64 {
+    origins.fold(0, |regions, origin| regions | bit(origin.region()))
 }
 
 fn are_siblings(other: Origin, origin: Origin) -> bool {

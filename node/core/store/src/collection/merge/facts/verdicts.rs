@@ -40,9 +40,9 @@ impl Facts<'_> {
     pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, head: &Head, can_vouch: bool) -> Verdict {
         let (&Self { here, slot, key, .. }, floor) = (self, head.gone);
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
-        let is_traced = here.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name)));
-        // Finality: a removal that was forgotten early may have arrived after the last watermark of its origin.
-        if is_vouched(floor) && (!is_traced || self.source_has_all_ahead(head)) {
+        let unseen = || if can_vouch { self.unseen_at_source(head) } else { u64::MAX };
+        let is_traced = here.traces(slot).is_some_and(|traces| traces.has_member(key, name, unseen()));
+        if is_vouched(floor) && !is_traced {
             return Verdict::Accepted;
         }
         if value < stamp && here.is_newcomer(slot, stamp.origin.region()) && here.has_had(slot, value) {
@@ -69,9 +69,9 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns whether the source has a trace of a member.
+    /// Returns whether the source has a trace of any region's write to a member.
     pub(crate) fn source_has_trace(&self, name: &[u8]) -> bool {
-        self.sender.told.is_some_and(|told| told.traces.has(Trace::of_key(self.key).of_member(name)))
+        self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, u64::MAX))
     }
 
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
@@ -84,11 +84,17 @@ impl Facts<'_> {
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there. The
     /// collection has this shape here.
     pub(crate) fn judge_unsent(&self, (shape, name): (Shape, &[u8]), stamp: Stamp, gone: Stamp) -> Verdict {
-        if !self.doubts(gone) {
-            // Finality: a removal that was forgotten early may have reached the source ahead of its watermark.
-            let is_removed =
-                self.source_has_trace(name) && (self.misses_ahead(stamp, gone) || self.content.is_emptied());
-            return if is_removed { Verdict::Removed } else { Verdict::Accepted };
+        let doubts = self.doubts(gone);
+        let unseen = || match doubts {
+            _ if self.content.is_emptied() => u64::MAX,
+            true => self.missed_ahead(stamp, gone) | self.unseen_until(gone, true),
+            false => self.missed_ahead(stamp, gone),
+        };
+        if self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, unseen())) {
+            return Verdict::Removed;
+        }
+        if !doubts {
+            return Verdict::Accepted;
         }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
@@ -97,13 +103,7 @@ impl Facts<'_> {
             let is_unknown = has_had && gone != self.gone || !self.content.ends_only_seen;
             return if is_unknown { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if self.source_has_trace(name) {
-            Verdict::Removed
-        } else if stamp <= self.doubt_of_key(told, shape, has_had, gone) {
-            Verdict::Unknown
-        } else {
-            Verdict::Accepted
-        }
+        if stamp <= self.doubt_of_key(told, shape, has_had, gone) { Verdict::Unknown } else { Verdict::Accepted }
     }
 
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
@@ -123,11 +123,8 @@ impl Facts<'_> {
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
     /// which has not arrived here. The source `has_had` the writes in question or not.
     fn doubt_of_key(&self, told: &Told, shape: Shape, has_had: bool, gone: Stamp) -> Stamp {
-        let seen = self.sender.seen.filter(|_| !self.is_copy());
-        let ahead =
-            |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
-        let unseen =
-            [told.traces.latest, told.traces.confirmed].map(|time| ahead(gone.min(Stamp::last_at(time)), true));
+        let unseen = [told.traces.latest, told.traces.confirmed]
+            .map(|time| self.unseen_until(gone.min(Stamp::last_at(time)), true));
         let (key, traces) = (Trace::of_key(self.key), &told.traces);
         let form = Form { shape: shape as u8, lifetime: self.lifetime };
         if traces.has_key_by(key, unseen) && (self.is_copy() || !traces.is_only_changed(key, unseen, form)) {
@@ -135,11 +132,17 @@ impl Facts<'_> {
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
         let is_early = told.untraced.early > Time::ZERO;
-        if self.doubts(floor) && ahead(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
+        if self.doubts(floor) && self.unseen_until(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
             floor
         } else {
             Stamp::ZERO
         }
+    }
+
+    /// Returns the regions whose forgotten writes up to a stamp may not have arrived, with one bit for each id.
+    fn unseen_until(&self, until: Stamp, is_early: bool) -> u64 {
+        let seen = self.sender.seen.filter(|_| !self.is_copy());
+        seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early))
     }
 
     /// Returns whether this node has itself forgotten up to a stamp behind the frontier, and so has had all removals.
