@@ -172,6 +172,8 @@ pub(crate) fn settle_and_ask(regions: &[&Store], mut ms: u64) -> u64 {
         }
     }
     settle(regions, ms);
+    // A node that has just given up a missing write tells the others.
+    links(regions, ms + 1).iter_mut().for_each(|link| link.flow(ms + 1));
     ms + 2
 }
 
