@@ -81,7 +81,7 @@ impl Store {
     fn forget_excess_removals(&self) {
         let mut index = 0;
         for _ in 0..PURGE_STEPS_MAX {
-            if index == self.stripes() || !self.settings.has_too_many_removals().1 {
+            if index == self.stripes() || !self.settings.has_too_many_removals() {
                 return;
             }
             index += usize::from(!self.lock(index).tidy(PURGED_LEAVES_PER_HOLD));

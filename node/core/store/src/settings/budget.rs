@@ -2,9 +2,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use clock::Time;
+
 use super::{EvictionPolicy, Settings};
 use crate::limits::{
-    BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, SLACK_BYTES_MAX, SLACK_SHARES,
+    BUDGET_SHARES, HIDDEN_BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, REMOVAL_SPARED, SLACK_BYTES_MAX, SLACK_SHARES,
     SPARED_BUDGET_SHARES, TRACE_BYTES_MIN, TRACED_MEMBERS, TRACED_MEMBERS_SHARES,
 };
 
@@ -119,10 +121,23 @@ impl Settings {
         self.tombstone_bytes_max() / BUDGET_SHARES
     }
 
-    /// Returns whether the oldest removed members have to be forgotten early, and whether even recent ones have to.
-    pub(crate) fn has_too_many_removals(&self) -> (bool, bool) {
-        let (removals, most) = (self.removal_bytes.load(Relaxed), self.tombstone_bytes_max());
-        (self.tombstone_bytes() > most && removals > most / BUDGET_SHARES, removals > most)
+    /// Returns whether removed members alone exceed the budget.
+    pub(crate) fn has_too_many_removals(&self) -> bool {
+        self.removal_bytes.load(Relaxed) > self.tombstone_bytes_max()
+    }
+
+    /// Returns whether the members that were removed at a time have to be forgotten early.
+    ///
+    /// A write stays: the trace of a removal within the lag would end the writes that are on their way. The first stripe
+    /// that finds the budget full would forget those too. So they wait until the others have forgotten older ones.
+    pub(crate) fn must_forget_removals(&self, time: Time, now: Time) -> bool {
+        let (removals, most, confirmed) =
+            (self.removal_bytes.load(Relaxed), self.tombstone_bytes_max(), self.confirmed());
+        if time.after(REMOVAL_SPARED) < now {
+            return self.tombstone_bytes() > most && removals > most / BUDGET_SHARES;
+        }
+        let is_on_its_way = Time::ZERO < confirmed && confirmed < time;
+        removals > most.saturating_add(if is_on_its_way { most / BUDGET_SHARES } else { 0 })
     }
 
     /// Returns how many bytes hidden collections take beside their entries.

@@ -7,7 +7,7 @@ use super::{Stripe, collections::Open};
 use crate::{
     collection::Collection,
     events::Class,
-    limits::{PURGED_LEAVES_PER_HOLD, REMOVAL_SPARED},
+    limits::PURGED_LEAVES_PER_HOLD,
     memory::{Entry, Handle, Item},
     progress::Trace,
     records::{Address, Kind, Sabotage},
@@ -23,8 +23,7 @@ impl Stripe {
         for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
-            let (are_too_many, are_far_too_many) = self.settings.has_too_many_removals();
-            if !(is_due || are_far_too_many || are_too_many && time.after(REMOVAL_SPARED) < self.knowledge.hlc.last()) {
+            if !(is_due || self.settings.must_forget_removals(time, self.knowledge.hlc.last())) {
                 return is_more;
             }
             self.collections.untidy.pop_front();

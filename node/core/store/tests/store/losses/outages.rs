@@ -92,6 +92,30 @@ fn queues_that_keep_running_empty_lose_no_job() {
     }
 }
 
+#[test]
+fn members_that_are_removed_and_added_again_stay() {
+    let (regions, mut random) = (regions(16), Pcg64::seed_from_u64(0));
+    let (mut pair, mut live) = (Pair::new(&regions, 512 * 1024), BTreeSet::new());
+    for ms in (1_500 / STEP_MS..LOAD_MS / STEP_MS + 20).map(|step| step * STEP_MS) {
+        for _ in (0..60).filter(|_| ms < LOAD_MS) {
+            let member = (random.random_range(0..100), format!("{:0200}", random.random_range(0..100)));
+            let command = if live.remove(&member) { "SREM" } else { "SADD" };
+            run(&regions[random.random_range(0..2)], &format!("SREM set:{} {ms:0200}", member.0), ms);
+            // Each member belongs to one region.
+            let owner = usize::from(member.1.as_bytes()[199] % 2);
+            run(&regions[owner], &format!("{command} set:{} {}", member.0, member.1), ms);
+            live.extend((command == "SADD").then_some(member));
+        }
+        pair.step(ms + 1);
+    }
+    for store in &regions[..2] {
+        let members = |set| run(store, &format!("SMEMBERS set:{set}"), LOAD_MS).into_iter().map(move |it| (set, it));
+        let served: BTreeSet<_> = (0..100).flat_map(members).collect();
+        assert_eq!((served.symmetric_difference(&live).count(), store.counters().refused_news), (0, 0));
+        assert!(store.counters().forgotten_early > 1_000);
+    }
+}
+
 /// For each type, what clients do to a key `$` at the time `#`. They also delete it, and set expiries.
 const COMMANDS: [[&str; 3]; 5] = [
     ["RPUSH $ #", "LPOP $ 9", "LRANGE $ 0 -1"],
