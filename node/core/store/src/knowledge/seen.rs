@@ -4,7 +4,10 @@ use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::Knowledge;
-use crate::progress::{Matrix, Seen, SeenTable, all_of};
+use crate::{
+    progress::{Matrix, Seen, SeenTable, all_of},
+    records::bit,
+};
 
 impl Knowledge {
     /// Returns the watermarks of each slot. They leave out what is stamped here.
@@ -20,6 +23,16 @@ impl Knowledge {
     /// Returns a time after which another origin has no write in a slot, held or forgotten.
     pub(crate) fn latest_write(&self, slot: Slot, origin: Origin) -> Time {
         self.heard.at(slot, origin).max(self.unheard)
+    }
+
+    /// Returns the regions that may have a write in a slot from this time on, held or forgotten, with one bit for each id.
+    pub(crate) fn writers_since(&self, slot: Slot, time: Time) -> u64 {
+        let latest = |origin| self.latest_write(slot, origin).max(self.seen.at(slot, origin));
+        if latest(self.rest()) >= time {
+            return u64::MAX;
+        }
+        let later = self.seen.origins().chain(self.heard.origins()).filter(|origin| latest(*origin) >= time);
+        later.chain([self.origin()]).fold(0, |regions, origin| regions | bit(origin.region()))
     }
 
     /// Notes that a slot accounts for writes up to a time that it has not installed: it has refused them, has stamped them

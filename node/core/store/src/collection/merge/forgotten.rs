@@ -129,7 +129,10 @@ impl Collection {
         // a remainder. The members that it lacks were never removed.
         let extension = self.head.expiry_stamp;
         let is_extended = || extension > gone && !facts.source_has_seen(extension) && facts.has_all_until(gone.time);
-        if !self.may_have_removed(gone) || self.is_only_part(piece, facts) && is_extended() {
+        // Finality: a relay takes over the traces of a key that it holds without the removed members.
+        let (changed, unseen) = facts.changed_at_source().filter(|_| piece.has_source()).unwrap_or((Stamp::ZERO, 0));
+        let reach = gone.max(changed);
+        if !self.may_have_removed(reach) || self.is_only_part(piece, facts) && is_extended() {
             return;
         }
         let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
@@ -137,7 +140,7 @@ impl Collection {
         // kept the removal would refuse the member.
         let (forgets_too, mut floor) = (facts.is_copy() && piece.ends_only_seen, self.head.gone);
         self.members.view().visit_range(from, to, |member| {
-            if member.oldest() > gone {
+            if member.oldest() > reach {
                 return;
             }
             if !may_show(member) {
@@ -148,7 +151,9 @@ impl Collection {
                 return;
             }
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
-            if is_unfolded || (piece.is_emptied() || !piece.is_whole()) && !facts.source_has_trace(&member.name) {
+            if is_unfolded
+                || (piece.is_emptied() || !piece.is_whole()) && !facts.source_has_trace(&member.name, u64::MAX)
+            {
                 return;
             }
             let mut tally = Tally::of(Some(member));
@@ -157,18 +162,27 @@ impl Collection {
                 tally.join(theirs.clone());
                 return ended.extend(tally.writes().ne(theirs.writes()).then(|| (member.name.to_vec(), None)));
             }
-            let terms = tally.terms_in_doubt(&theirs, gone);
+            let terms = tally.terms_in_doubt(&theirs, reach);
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
             let was_held = |term: &Stamp| {
                 let is_told = facts.sender.seen.is_some() || !piece.has_source();
-                piece.is_whole() && is_told && term.time > piece.head.dropped && facts.source_has_seen(*term)
+                piece.is_whole()
+                    && is_told
+                    && piece.head.dropped < term.time
+                    && *term <= gone
+                    && facts.source_has_seen(*term)
             };
             let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
-                match facts.judge_unsent((shape, &member.name), term, gone) {
+                let verdict = match term <= gone {
+                    true => facts.judge_unsent((shape, &member.name), term, gone),
+                    false if facts.source_has_trace(&member.name, unseen) => Verdict::Removed,
+                    false => Verdict::Accepted,
+                };
+                match verdict {
                     Verdict::Accepted => {}
                     Verdict::Removed => removed = removed.max(Some(term)),
                     // Only the extension of this field is unknown there, which says nothing about other members.
@@ -190,7 +204,7 @@ impl Collection {
                 if is_doubt {
                     merged.note_removed(&member.name, goes_on);
                 }
-                let is_left = member.stamp > gone || goes_on;
+                let is_left = member.stamp > gone.max(removed) || goes_on;
                 if !is_left && to.is_some() && !facts.is_copy() {
                     // Finality: a third region may send the member again before the last piece brings the floor.
                     floor = floor.max(removed);

@@ -122,8 +122,10 @@ impl Collection {
             // Agreement: this region returns, and the source has evicted a write of its own. A third region has it.
             return merged.is_missed |= is_served && head.resent.time <= lost && facts.is_behind_newcomer(lost);
         }
-        let is_echo =
-            sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
+        // A write stays: a remainder takes over the source's floor. What it misses under that would pass for removed.
+        let takes_floor = head.is_partial() && piece.extent == Extent::Unsure && sent.gone > head.gone;
+        let is_known = sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it));
+        let is_echo = is_known && sent.named <= before.named && !takes_floor;
         // Such writes have ended only members that are in doubt anyway.
         let is_for_good = piece.ends_only_seen && facts.own_region_if_only_peer().is_some();
         // A write stays: an eviction that keeps all members still hides them, by a `lost` right after `cleared`.

@@ -13,6 +13,8 @@ use crate::{
 pub(super) struct Terms {
     /// A removal up to here may be forgotten.
     pub(super) gone: Stamp,
+    /// See [`Facts::changed_until`].
+    changed: Stamp,
     /// What is missing here up to this time may only have been dropped.
     pub(super) dropped: Time,
     /// See [`Content::can_vouch`].
@@ -40,8 +42,12 @@ impl Collection {
             gone if self.head.is_lacking() => (gone, self.head.dropped),
             gone => (gone.max(facts.floor_if_repeated(&piece.head)), self.head.dropped),
         };
-        let floor =
-            self.head.cleared.max(gone).max(if dropped > Time::ZERO { Stamp::last_at(dropped) } else { Stamp::ZERO });
+        let changed = if takes_all { Stamp::ZERO } else { facts.changed_until() };
+        let floor = self.head.cleared.max(gone).max(changed).max(if dropped > Time::ZERO {
+            Stamp::last_at(dropped)
+        } else {
+            Stamp::ZERO
+        });
         if staged.is_none()
             && let Some(stamps) = self.members.adopt(piece.leaf, floor)
         {
@@ -50,7 +56,7 @@ impl Collection {
             return stamps.into_iter().for_each(|stamp| merged.note(stamp));
         }
         let is_new = self.members.view().ranks() + self.members.removed() == 0;
-        let terms = Terms { gone, dropped, can_vouch, is_resent: piece.is_resent(facts), is_new };
+        let terms = Terms { gone, changed, dropped, can_vouch, is_resent: piece.is_resent(facts), is_new };
         match staged {
             Some(staged) if staged.has_any_until(floor) => {
                 staged.visit(|member| self.merge_member(piece, member, terms, facts, merged));
@@ -68,7 +74,7 @@ impl Collection {
         &mut self,
         piece: &Content<'_>,
         member: Member<'_>,
-        terms @ Terms { gone, dropped, can_vouch, is_resent, is_new }: Terms,
+        terms @ Terms { gone, changed, dropped, can_vouch, is_resent, is_new }: Terms,
         facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
@@ -177,7 +183,16 @@ impl Collection {
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
                 is_undone(held) || is_later && !is_outlived()
             }
-            None if member.stamp > gone => true,
+            None if member.stamp > gone => {
+                let is_removed = member.stamp <= changed
+                    && member.value.is_some()
+                    && !facts.has_seen(member.stamp)
+                    && facts.is_traced(&member.name, member.stamp, &self.head, changed, can_vouch);
+                if is_removed {
+                    merged.note_removed(&member.name, false);
+                }
+                !is_removed
+            }
             // Finality: the removal is kept even under `gone`, since an older write of the member may still arrive.
             None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
             None if facts.has_seen(member.stamp) => false,

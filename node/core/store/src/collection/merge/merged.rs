@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::Facts;
 use crate::{
-    collection::{leaf::Member, tally::Tally},
+    collection::{ending, leaf::Member, tally::Tally},
     records::Clash,
 };
 
@@ -63,7 +63,8 @@ impl Merged {
 
     /// Notes what a field that is `sent` meets, if either side has an expiry.
     pub(super) fn note_field(&mut self, held: Member<'_>, sent: Member<'_>, facts: &Facts<'_>) {
-        if held.value.is_none() {
+        // A field with an expiry may have lapsed elsewhere.
+        if held.value.is_none() || ending::is_in(held.tally) && Tally::of(Some(held)).reset() >= Some(sent.stamp) {
             self.note_if_ended(held.stamp, Member { stamp: sent.oldest(), ..sent }, facts);
         }
         if [held, sent].into_iter().all(|member| !Tally::of(Some(member)).has_increments()) {

@@ -3,26 +3,30 @@
 use clock::{Stamp, Time};
 
 use super::{Facts, forgotten::by_name};
-use crate::collection::{
-    Collection,
-    head::Head,
-    leaf::Member,
-    order::Shape,
-    piece::{Content, Extent},
+use crate::{
+    collection::{
+        Collection,
+        head::Head,
+        leaf::Member,
+        order::Shape,
+        piece::{Content, Extent},
+    },
+    records::bit,
 };
 
 impl Collection {
-    /// Returns whether a region that was never heard here has created the same key.
+    /// Returns whether a region that was never heard here, or has just returned, has created the same key.
     ///
     /// Agreement: a region evicts the key, and the newcomer is filled from that region. The newcomer then counts all
     /// members here as seen, so no feed would send them.
     pub(super) fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> bool {
         let born = piece.head.born;
+        let is_returning = || !facts.is_copy() && facts.here.newcomers() & bit(born.origin.region()) != 0;
         born > Stamp::ZERO
             && born != before.born
             && before.born > self.head.cleared
             && !before.is_lacking()
-            && !facts.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born })
+            && (!facts.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born }) || is_returning())
     }
 
     /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has

@@ -31,6 +31,7 @@ pub(crate) use self::{
 use super::{
     Collection,
     head::Head,
+    leaf::Member,
     piece::{Content, Extent},
     staged::Staged,
 };
@@ -65,10 +66,9 @@ impl Collection {
         };
         let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), facts), self.head.lacks.clone());
         self.judge_held(piece, &before, facts, &mut merged);
+        let is_checked = piece.shape == self.members.shape && staged.is_none() && piece.is_resent(facts);
         if piece.shape == self.members.shape {
-            let is_checked = staged.is_none() && piece.is_resent(facts);
             self.merge_members(piece, staged, adopts, facts, &mut merged);
-            merged.is_missed |= is_checked && self.has_member_missed_by(piece, facts);
         }
         self.note_lost_expiry(piece, &before, facts, &mut merged);
 
@@ -80,6 +80,7 @@ impl Collection {
         self.merge_creation(piece, dropped, facts, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
+        merged.is_missed |= is_checked && self.has_member_missed_by(piece, facts);
         self.conclude(piece, &before, facts, &mut merged);
         merged
     }
@@ -92,7 +93,9 @@ impl Collection {
             // A write stays: the source has evicted a write that has not come here, and relays its watermark. If this
             // remainder left out less than the source's, its copy would remove that write everywhere.
             let dropped = if piece.can_vouch() { self.head.dropped_by(&piece.head) } else { piece.head.lost };
-            if !facts.has_all_until(dropped) && !self.members.has_any_until(dropped) {
+            let is_live = |member: Member<'_>| member.value.is_some() && member.oldest().time <= dropped;
+            if !facts.has_all_until(dropped) && !self.members.view().has_change(Time::ZERO, is_live) {
+                self.drop_in_doubt(dropped, piece.head.gone);
                 self.head.lost = self.head.lost.max(dropped);
             }
             if facts.is_copy() && piece.shape == self.members.shape {
@@ -105,8 +108,8 @@ impl Collection {
                 self.take_early_floor(piece, facts, merged);
             }
             self.end_copy(piece, to.as_ref(), adopts, merged);
-        } else if piece.extent == Extent::Unsure && self.head.is_partial() {
-            // This node will send the collection to those that hold the rest.
+        } else if piece.extent == Extent::Unsure && (self.head.is_partial() || facts.misses_removals(piece.head.gone)) {
+            // Finality: a third region may still send the members that the source has removed.
             self.head.gone = self.head.gone.max(piece.head.gone);
         }
     }

@@ -271,3 +271,17 @@ fn member_that_is_added_after_its_removal_stays_in_a_region_that_misses_only_a_t
         assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["again", "stays"]; 3], "{is_relay_first}");
     }
 }
+
+#[test]
+fn removal_that_a_relay_has_got_as_a_trace_ends_the_member_behind_it() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "SADD {t}k old", 1);
+    settle(&[us, eu, asia], 2);
+    run(asia, "SADD {t}k removed", 10);
+    run(us, "SREM {t}k removed old", 20);
+    forget_early(us, 21);
+    run(eu, "SADD {t}k new", 30);
+    [(eu, us), (us, eu)].into_iter().for_each(|(from, to)| Link::new(from, to, 31).flow(31));
+    relay(eu, asia, us, 40).flow(40);
+    assert_eq!(members(asia, 40), ["new"]);
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use node_store::{Store, limits::PIECE_MEMBERS};
 
 use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask};
-use crate::support::{COLLIDING, at_ms};
+use crate::support::{COLLIDING, at_ms, nodes::try_to_evict};
 
 /// Returns three regions that all hold the set `{t}k`, with the members `a` and `b`.
 fn regions() -> [Store; 3] {
@@ -222,4 +222,41 @@ fn removed_members_that_a_third_region_sends_between_the_pieces_of_a_copy_do_not
         let ms = settle_and_ask(&[us, eu, asia], 10);
         assert_eq!([us, eu, asia].map(|store| run(store, "SCARD {t}k", ms)), [[":1000"]; 3], "after {steps} steps");
     }
+}
+
+#[test]
+fn removal_that_a_hidden_collection_has_forgotten_ends_the_member_of_a_third_region() {
+    // The key stays in the first case. In the second, it is forgotten with the removal and written again.
+    for is_emptied in [false, true] {
+        let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+        run(us, "SADD {t}k old", 1);
+        settle(&[us, eu, asia], 2);
+        run(asia, "SADD {t}k removed", 10);
+        run(us, if is_emptied { "SREM {t}k removed old" } else { "SREM {t}k removed" }, 20);
+        forget_early(us, 21);
+        run(eu, "SADD {t}k new", 30);
+        if is_emptied {
+            Link::new(eu, us, 31).flow(31);
+        }
+        _ = try_to_evict(us, "{t}k", 32);
+        Link::new(us, eu, 40).flow(40);
+        Link::new(asia, eu, 41).flow(41);
+        let expected = &["new", "old"][..if is_emptied { 1 } else { 2 }];
+        assert_eq!(members(eu, 41), expected, "{is_emptied}");
+        let ms = settle_and_ask(&[us, eu, asia], 50);
+        assert_eq!([eu, asia].map(|store| members(store, ms)), [expected; 2], "{is_emptied}");
+    }
+}
+
+#[test]
+fn member_that_its_remover_adds_again_in_a_cut_stays() {
+    let [us, eu, _] = &regions();
+    run(us, "SREM {t}k a", 10);
+    Link::new(us, eu, 11).flow(11);
+    run(us, "SADD {t}k a", 20);
+    run(eu, "SREM {t}k other", 30);
+    forget_early(eu, 31);
+    Link::new(us, eu, 40).flow(40);
+    let ms = settle_and_ask(&[us, eu], 50);
+    assert_eq!([us, eu].map(|store| members(store, ms)), [["a", "b"]; 2]);
 }

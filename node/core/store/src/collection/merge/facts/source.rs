@@ -78,13 +78,12 @@ impl Facts<'_> {
         regions_of(origins.filter(|origin| is_real(*origin) && !is_known(reached(*origin))))
     }
 
-    /// Returns the regions whose writes under a key's floor the source may not have seen, with one bit for each id.
+    /// Returns the regions whose writes to a key up to a floor the source may not have seen, with one bit for each id.
     ///
     /// Finality: a removal that was forgotten early may have arrived after the last watermark of its origin.
-    pub(super) fn unseen_at_source(&self, head: &Head) -> u64 {
-        let ahead =
-            writes_until(head, head.gone).filter(|write| !self.has_seen(*write) && !self.source_has_seen(*write));
-        self.regions_behind(Time::ZERO, head.gone.time) | regions_of(ahead.map(|write| write.origin))
+    pub(super) fn unseen_at_source(&self, head: &Head, floor: Stamp) -> u64 {
+        let ahead = writes_until(head, floor).filter(|write| !self.has_seen(*write) && !self.source_has_seen(*write));
+        self.regions_behind(Time::ZERO, floor.time) | regions_of(ahead.map(|write| write.origin))
     }
 
     /// Returns the regions with writes under the source's floor `gone` that have not arrived, with one bit for each id.

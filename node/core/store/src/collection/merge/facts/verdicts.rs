@@ -6,7 +6,7 @@ use super::Facts;
 use crate::{
     collection::{head::Head, order::Shape},
     knowledge::Source,
-    progress::{Form, Seen, Told, Trace},
+    progress::{Form, Seen, Told, Trace, Traces},
     records::bit,
 };
 
@@ -40,8 +40,7 @@ impl Facts<'_> {
     pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, head: &Head, can_vouch: bool) -> Verdict {
         let (&Self { here, slot, key, .. }, floor) = (self, head.gone);
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
-        let unseen = || if can_vouch { self.unseen_at_source(head) } else { u64::MAX };
-        let is_traced = here.traces(slot).is_some_and(|traces| traces.has_member(key, name, unseen()));
+        let is_traced = self.is_traced(name, value, head, floor, can_vouch);
         if is_vouched(floor) && !is_traced {
             return Verdict::Accepted;
         }
@@ -69,9 +68,9 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns whether the source has a trace of any region's write to a member.
-    pub(crate) fn source_has_trace(&self, name: &[u8]) -> bool {
-        self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, u64::MAX))
+    /// Returns whether the source has a trace of a write to a member by one of these regions.
+    pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64) -> bool {
+        self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, regions))
     }
 
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
@@ -79,6 +78,45 @@ impl Facts<'_> {
     pub(crate) fn has_traced_all(&self, shape: Shape, gone: Stamp) -> bool {
         let told = self.sender.told.filter(|told| told.traces.may_have_members() && !self.is_copy());
         told.is_some_and(|told| self.doubt_of_key(told, shape, true, gone) == Stamp::ZERO)
+    }
+
+    /// Returns whether the floor `gone` of a hidden source stands for removals from this very collection that have not
+    /// arrived, and for no lost addition.
+    pub(crate) fn misses_removals(&self, gone: Stamp) -> bool {
+        let (head, traces) = (&self.content.head, self.sender.told.map(|told| &told.traces));
+        // A write stays: under that floor, an addition that the source has lost would pass for removed.
+        let is_traced = |traces: &Traces| traces.may_have_members() && !traces.has_loss(Trace::of_key(self.key));
+        traces.is_some_and(is_traced)
+            && head.latest.covers(gone)
+            && !(self.is_copy() || self.is_behind(head.lost))
+            && self.unseen_until(gone, true) | self.missed_ahead(Stamp::ZERO, gone) != 0
+    }
+
+    /// Returns the stamp up to which another region may have removed members, and forgotten the key with them. Only
+    /// their traces have come here, so the key's own floor may be lower.
+    #[inline]
+    pub(crate) fn changed_until(&self) -> Stamp {
+        let others = || [!bit(self.here.origin().region()); 2];
+        let is_changed = |traces: &Traces| !self.is_copy() && traces.has_change_by(Trace::of_key(self.key), others());
+        if self.here.traces(self.slot).is_some_and(is_changed) { self.floor } else { Stamp::ZERO }
+    }
+
+    /// The same for the source, with the regions of which such writes have not arrived.
+    #[inline]
+    pub(crate) fn changed_at_source(&self) -> Option<(Stamp, u64)> {
+        let traces = &self.sender.told.filter(|told| told.traces.may_have_members() && !self.is_copy())?.traces;
+        let until = Stamp::last_at(traces.latest);
+        let unseen = self.unseen_until(until, true);
+        traces.has_change_by(Trace::of_key(self.key), [unseen; 2]).then_some((until, unseen))
+    }
+
+    /// Returns whether a member has the trace of a write up to a `floor` that may be later than its `value`.
+    pub(crate) fn is_traced(&self, name: &[u8], value: Stamp, head: &Head, floor: Stamp, can_vouch: bool) -> bool {
+        self.here.traces(self.slot).is_some_and(|traces| {
+            let unseen = if can_vouch { self.unseen_at_source(head, floor) } else { u64::MAX };
+            // A write stays: a region removes a member and adds it again. Its own removal cannot be the later change.
+            traces.has_member(self.key, name, unseen & self.here.writers_since(self.slot, value.time))
+        })
     }
 
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there. The
@@ -90,7 +128,7 @@ impl Facts<'_> {
             true => self.missed_ahead(stamp, gone) | self.unseen_until(gone, true),
             false => self.missed_ahead(stamp, gone),
         };
-        if self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, unseen())) {
+        if self.sender.told.is_some() && self.source_has_trace(name, unseen()) {
             return Verdict::Removed;
         }
         if !doubts {

@@ -385,7 +385,8 @@ fn region_that_evicts_nothing_ends_as_one_server() {
 fn histories_that_once_failed_end_as_one_server() {
     let given: Option<String> = variable("MERIDIAN_TEST_HISTORY");
     let kept = || ONCE_FAILED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let lines = given.as_deref().map_or_else(kept, |line| vec![line]);
+    // An open history is listed as a comment.
+    let lines = given.as_deref().map_or_else(kept, |line| vec![line.trim_start_matches("# ")]);
     let violations: Vec<_> = lines.into_iter().map(History::parse).filter_map(violation).collect();
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
