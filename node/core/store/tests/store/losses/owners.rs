@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clock::Time;
-use node_protocol::slot::SlotSet;
+use node_protocol::slot::{Slot, SlotSet};
 use node_store::{Claim, Feed, Intake, Store, StoreOptions};
 
 use super::{
@@ -145,4 +145,30 @@ fn new_owner_that_evicts_a_counter_hides_it_in_no_region_that_is_behind_in_its_s
     announce(&taker, SlotSet::all(), &eu);
     Link::new(&taker, &eu, 24).flow(24);
     assert_eq!(run(&eu, "GET {t}k", 25), ["2"]);
+}
+
+#[test]
+fn report_of_a_region_that_knows_of_a_slot_move_first_hides_no_write_in_that_slot() {
+    let [us, eu, giver] = [1, 2, 3].map(|id| node(id, 3, 100));
+    let (taker, mut rest) = (primary(3, 1, 3), SlotSet::all());
+    rest.subtract(&the_slot());
+    let mut onward = Link::new(&eu, &us, 1);
+    run(&giver, "SET {t}k v", 2);
+    Link::new(&giver, &eu, 3).flow(3);
+    announce(&taker, [Slot::of(b"other")].into_iter().collect(), &eu);
+    giver.set_owned(rest.clone(), 1);
+    announce(&giver, rest.clone(), &us);
+    announce(&taker, the_slot(), &us);
+    for index in 0..us.stripes() {
+        rest.ranges().iter().for_each(|slots| us.lock(index).advance_seen(slots, giver.origin(), at_ms(4).wall));
+    }
+    for ms in 5..7 {
+        onward.flow(ms);
+        eu.update_matrix(|matrix| matrix.report(us.origin(), &us.seen_minima(at_ms(ms))));
+    }
+    // The giver's region ends before it has sent the write again.
+    let claim = Claim { epoch: 2, ..Claim::all() };
+    eu.update_matrix(|matrix| matrix.announce(origin(3, 2), at_ms(8).wall, &claim));
+    (9..11).for_each(|ms| onward.flow(ms));
+    assert_eq!(run(&us, "GET {t}k", 11), ["v"]);
 }
