@@ -66,7 +66,7 @@ impl Stripe {
             let head = &collection.head;
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
-        merged.is_regained |= self.may_copies_lack(collection, before, merged, now);
+        merged.is_regained_at_once |= self.may_copies_lack(collection, before, merged, now);
         if self.knowledge.may_stamp(at.slot) {
             self.correct_others(arrival, collection, before, merged);
         }
@@ -172,7 +172,7 @@ impl Stripe {
                 self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             }
         }
-        if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
+        if is_whole && (merged.is_regained_at_once || !merged.is_copying && (merged.is_regained || is_old)) {
             self.note_regained(at, now);
         }
     }

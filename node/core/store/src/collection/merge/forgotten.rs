@@ -62,7 +62,7 @@ impl Collection {
         let (head, sent) = (&mut self.head, &piece.head);
         let is_traced = || facts.sender.told.is_some_and(|told| told.traces.may_have_members()) && !facts.is_copy();
         if sent.gone > head.gone && !sent.is_partial() && !head.is_partial() && is_traced() && facts.doubts(sent.gone) {
-            (head.gone, merged.has_dropped_old) = (sent.gone, true);
+            (head.gone, merged.is_regained_at_once) = (sent.gone, true);
         }
     }
 
@@ -214,7 +214,7 @@ impl Collection {
         });
         self.head.gone = floor;
         merged.is_regained |= !ended.is_empty();
-        merged.has_dropped_old |= !ended.is_empty() && gone <= self.head.gone;
+        merged.is_regained_at_once |= !ended.is_empty() && gone <= self.head.gone;
         for (name, rest) in ended {
             _ = match rest {
                 Some(rest) => self.members.set(rest.member(&name)),

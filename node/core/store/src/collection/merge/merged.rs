@@ -18,8 +18,8 @@ pub(crate) struct Merged {
     pub(crate) has_changed: bool,
     /// Whether something has changed that no stamp stands for.
     pub(crate) is_regained: bool,
-    /// Whether members were dropped that lie under the key's floor already. The end of the copy will not show that.
-    pub(crate) has_dropped_old: bool,
+    /// The same, if the end of a copy that is under way would not show it.
+    pub(crate) is_regained_at_once: bool,
     /// Whether the piece has a live member, or an expiry.
     pub(crate) shows_use: bool,
     /// Whether a copy has begun, and not ended.
