@@ -168,7 +168,7 @@ impl Collection {
         if let Some(end) = sent.end().filter(|end| is_old && *end <= self.head.gone) {
             return self.clear(end);
         }
-        if is_old && self.head.born > theirs {
+        if is_old && self.head.born > theirs && !self.head.is_partial() {
             // The key had no member when it was created again. The source drops the expiry when it learns of that.
             return;
         }

@@ -278,10 +278,10 @@ fn removal_that_a_relay_has_got_as_a_trace_ends_the_member_behind_it() {
     run(us, "SADD {t}k old", 1);
     settle(&[us, eu, asia], 2);
     run(asia, "SADD {t}k removed", 10);
-    run(us, "SREM {t}k removed old", 20);
+    evict(us, "{t}k", 19);
+    run(us, "SREM {t}k removed", 20);
     forget_early(us, 21);
-    run(eu, "SADD {t}k new", 30);
-    [(eu, us), (us, eu)].into_iter().for_each(|(from, to)| Link::new(from, to, 31).flow(31));
+    Link::new(us, eu, 31).flow(31);
     relay(eu, asia, us, 40).flow(40);
-    assert_eq!(members(asia, 40), ["new"]);
+    assert_eq!(members(asia, 40), ["old"]);
 }

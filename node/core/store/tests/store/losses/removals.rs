@@ -260,3 +260,15 @@ fn member_that_its_remover_adds_again_in_a_cut_stays() {
     let ms = settle_and_ask(&[us, eu], 50);
     assert_eq!([us, eu].map(|store| members(store, ms)), [["a", "b"]; 2]);
 }
+
+#[test]
+fn removal_that_has_come_as_a_trace_ends_the_member_of_a_third_region() {
+    let [us, eu, asia] = &regions();
+    run(asia, "SADD {t}k removed", 10);
+    evict(us, "{t}k", 19);
+    run(us, "SREM {t}k removed", 20);
+    forget_early(us, 21);
+    Link::new(us, eu, 30).flow(30);
+    Link::new(asia, eu, 40).flow(40);
+    assert_eq!(members(eu, 40), ["a", "b"]);
+}
