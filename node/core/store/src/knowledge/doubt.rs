@@ -105,7 +105,8 @@ impl Knowledge {
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
     pub(crate) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
-        if is_early {
+        // A write stays: the stamp of a hidden collection may be a mere time. No node would ever have seen its origin.
+        if is_early && stamp != Stamp::last_at(stamp.time) {
             self.forgotten.advance_slot(slot, stamp.origin, stamp.time);
         } else {
             self.note_passed(slot, stamp);
