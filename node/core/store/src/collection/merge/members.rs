@@ -37,12 +37,11 @@ impl Collection {
         let can_vouch = piece.can_vouch();
         // A primary that has dropped its removals may have taken the removed members again. Its replica follows.
         let takes_all = adopts || facts.is_copy() && can_vouch;
-        let (gone, dropped) = match self.head.gone {
-            _ if takes_all => (Stamp::ZERO, Time::ZERO),
-            gone if self.head.is_lacking() => (gone, self.head.dropped),
-            gone => (gone.max(facts.floor_if_repeated(&piece.head)), self.head.dropped),
+        let (gone, changed, dropped) = if takes_all {
+            (Stamp::ZERO, Stamp::ZERO, Time::ZERO)
+        } else {
+            (self.head.gone.max(facts.floor_if_repeated(&piece.head)), facts.changed_until(), self.head.dropped)
         };
-        let changed = if takes_all { Stamp::ZERO } else { facts.changed_until() };
         let floor = self.head.cleared.max(gone).max(changed).max(if dropped > Time::ZERO {
             Stamp::last_at(dropped)
         } else {
