@@ -28,7 +28,7 @@ use self::{
     pump::{Meter, Pump},
     socket::{Outbox, Socket},
 };
-use crate::limits::OUTBOX_BYTES_MAX;
+use crate::limits::{OUTBOX_BYTES_KEPT, OUTBOX_BYTES_MAX};
 
 /// A socket with buffers; see the module documentation.
 #[derive(Debug)]
@@ -129,6 +129,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Pipe<S> {
             return Ok(has_read.unwrap_or(true));
         };
         socket.write(cx, &mut self.out);
+        if self.out.bytes.is_empty() && self.out.bytes.capacity() > OUTBOX_BYTES_KEPT {
+            self.out.bytes = Vec::new();
+        }
         if !wants_bytes {
             return socket.unwritable.take().map_or(Ok(false), Err);
         }

@@ -10,7 +10,7 @@ use geo_link_core::stream::Inbox;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
-use crate::limits::{OUTBOX_BYTES_KEPT, READ_BYTES};
+use crate::limits::READ_BYTES;
 
 /// A connection, with the errors that are not reported yet.
 #[derive(Debug)]
@@ -72,9 +72,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         if out.unsent().is_empty() {
             out.bytes.clear();
             out.written = 0;
-            if out.bytes.capacity() > OUTBOX_BYTES_KEPT {
-                out.bytes = Vec::new();
-            }
         }
         Ok(())
     }

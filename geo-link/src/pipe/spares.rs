@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::limits::{OUTBOX_BYTES_KEPT, PUMP_SPARES_MAX};
+use crate::limits::{PUMP_SPARE_BYTES_MAX, PUMP_SPARES_MAX};
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ impl Spares {
     pub(super) fn put(&self, mut buffer: Vec<u8>) {
         buffer.clear();
         let mut spares = self.lock();
-        if spares.len() < PUMP_SPARES_MAX && (1..=OUTBOX_BYTES_KEPT).contains(&buffer.capacity()) {
+        if spares.len() < PUMP_SPARES_MAX && (1..=PUMP_SPARE_BYTES_MAX).contains(&buffer.capacity()) {
             spares.push(buffer);
         }
     }
