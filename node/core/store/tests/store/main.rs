@@ -16,6 +16,7 @@ mod parts;
 mod patterns;
 mod spans;
 mod support;
+mod threads;
 mod turns;
 mod waits;
 mod world;

@@ -6,6 +6,9 @@
 //! # A separate thread
 //! A replica that loads all of its data keeps a core busy for seconds. Raft's heartbeats and the lease cannot wait for
 //! that, so replication runs on its own thread. With a backlog, the store's crew does most of the work.
+//!
+//! A thread waits while the crew works for it. So a node with a crew feeds its replicas from a second thread, and the
+//! crew has work from one thread while the other prepares more.
 
 mod drops;
 mod followers;
@@ -32,7 +35,7 @@ use node_cluster::{
 };
 use node_store::{Ahead, Store};
 use tokio::{
-    runtime::Builder,
+    runtime::{self, Builder},
     sync::{Notify, mpsc, watch},
     task::{Id, JoinSet},
     time::sleep,
@@ -164,6 +167,8 @@ pub struct Replication {
     ending: CancellationToken,
     /// The connections to replicas and to targets of moves, which may come and go within one assignment.
     sources: Vec<(Target, CancellationToken)>,
+    /// The thread that feeds the replicas, if that is another one.
+    feeder: Option<runtime::Handle>,
     /// The wait of a primary whose snapshot catches up with other regions.
     catching_up: Option<Refilling>,
 }
@@ -207,6 +212,7 @@ impl Replication {
             connections: JoinSet::new(),
             ending: CancellationToken::new(),
             sources: Vec::new(),
+            feeder: None,
             catching_up: None,
         };
         (replication, Handle { assignments: assigned, arrivals: arrived })
@@ -218,10 +224,15 @@ impl Replication {
     }
 
     /// Runs replication on its own thread, until `shutdown`.
-    pub fn start(self, shutdown: CancellationToken) -> Option<JoinHandle<()>> {
-        let body = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(self.run(shutdown)),
-            Err(error) => tracing::error!(%error, "cannot replicate"),
+    pub fn start(mut self, shutdown: CancellationToken) -> Option<JoinHandle<()>> {
+        let body = move || {
+            let second = || Builder::new_multi_thread().worker_threads(1).thread_name("feeder").enable_all().build();
+            let feeder = self.shared.store.crew().and_then(|_| second().ok());
+            self.feeder = feeder.as_ref().map(|feeder| feeder.handle().clone());
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime.block_on(self.run(shutdown)),
+                Err(error) => tracing::error!(%error, "cannot replicate"),
+            }
         };
         let thread = thread::Builder::new().name("replication".to_owned()).spawn(body);
         thread.inspect_err(|error| tracing::error!(%error, "cannot start the replication thread")).ok()
@@ -340,8 +351,9 @@ impl Replication {
                 .for_each(|known| known.lock().expect(target.node, target.since()));
             let ending = self.ending.child_token();
             self.sources.push((target.clone(), ending.clone()));
-            let shared = self.shared.clone();
-            self.connections.spawn(async move { source::serve(&shared, target, &ending).await });
+            let feeder = self.feeder.clone().filter(|_| target.purpose == Purpose::Follow);
+            let (shared, thread) = (self.shared.clone(), feeder.unwrap_or_else(runtime::Handle::current));
+            self.connections.spawn_on(async move { source::serve(&shared, target, &ending).await }, &thread);
         }
     }
 
