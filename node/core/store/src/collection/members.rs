@@ -660,7 +660,7 @@ impl Members {
         (self.has_endings, self.packed, self.large) = (other.has_endings, other.packed, other.large);
     }
 
-    /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
+    /// Forgets members that were removed up to a time, in some leaves, after showing them to `look`. Returns
     /// their greatest stamp, and whether more are due.
     pub(super) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(Member<'_>)) -> (Stamp, bool) {
         let (order, mut greatest) = (self.shape.order(), Stamp::ZERO);
