@@ -22,9 +22,10 @@ impl Feed {
             };
             for (origin, time) in report.iter().filter(|(of, time)| of.region() != own.region() && *time < Time::MAX) {
                 // A report says nothing about the slots that an origin has given away.
-                // Agreement: the consumer may know of a slot move that this node has not heard of. The new owner's time
-                // then counts for that slot.
-                let time = matrix.speakers(origin.region()).map(|(other, _)| report.at(other)).fold(time, Time::min);
+                // Agreement: the consumer may know of a slot move in a third region that this node has not heard of. The
+                // new owner's time then counts for that slot.
+                let owners = matrix.speakers(origin.region()).filter(|_| origin.region() != region);
+                let time = owners.map(|(owner, _)| report.at(owner)).fold(time, Time::min);
                 if let Some(spoken_for) = matrix.spoken_for(origin).filter(|it| it.meets(slots)) {
                     self.seen.advance_all(spoken_for.intersection(slots).ranges(), origin, time);
                 }
