@@ -24,11 +24,12 @@ pub(crate) const PUMP_SPAN: Duration = Duration::from_millis(100);
 /// The buffers that wait between such a thread and the stream's task, in each direction. Policy: the producer waits.
 pub(crate) const PUMP_BUFFERS_MAX: usize = 2;
 
-/// The empty buffers that it keeps, and the capacity of each: enough for a batch of 32 threads. Policy: any other is freed.
+/// The empty buffers that it keeps, and the capacity of each, which fits a batch of 32 threads.
+/// Policy: any other is freed.
 pub(crate) const PUMP_SPARES_MAX: usize = 4;
 pub(crate) const PUMP_SPARE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The largest capacity, in bytes, that an outbox without a pump keeps. One that a very large batch has grown beyond it is freed.
+/// The largest capacity, in bytes, that an outbox without a pump keeps. Policy: a larger one is freed.
 pub const OUTBOX_BYTES_KEPT: usize = 4 * 1024 * 1024;
 
 /// How long a connection may take to deliver its last message.

@@ -13,7 +13,7 @@
 //! hashes = for each its difference from the previous one
 //! ```
 //! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
-//! its members. Either is the seed for the regions whose writes to it were forgotten. So nothing is in doubt at a node
+//! its members. Either is the seed for the regions that made its forgotten writes. So nothing is in doubt at a node
 //! that has seen those regions: a region that has only evicted a value causes no doubt where the value was written.
 //!
 //! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They

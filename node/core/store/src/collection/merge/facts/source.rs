@@ -41,7 +41,7 @@ impl Facts<'_> {
         self.regions_behind(after, until.time) == 0
     }
 
-    /// Returns the regions of which it has not, with one bit for each id.
+    /// Returns the regions with such writes that the source has not seen, with one bit for each id.
     pub(super) fn regions_behind(&self, after: Time, until: Time) -> u64 {
         let (&Self { here, slot, .. }, own) = (self, self.here.origin());
         if self.sender.source == Source::Replica && until > here.birth() {
@@ -78,7 +78,7 @@ impl Facts<'_> {
         regions_of(origins.filter(|origin| is_real(*origin) && !is_known(reached(*origin))))
     }
 
-    /// Returns the regions whose writes to a key up to a floor the source may not have seen, with one bit for each id.
+    /// Returns the regions with writes to a key, up to a floor, that the source may not have seen; one bit for each id.
     ///
     /// Finality: a removal that was forgotten early may have arrived after the last watermark of its origin.
     pub(super) fn unseen_at_source(&self, head: &Head, floor: Stamp) -> u64 {

@@ -177,7 +177,7 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns the regions whose forgotten writes up to a stamp may not have arrived, with one bit for each id.
+    /// Returns the regions with forgotten writes up to a stamp that may not have arrived; one bit for each id.
     fn unseen_until(&self, until: Stamp, is_early: bool) -> u64 {
         let seen = self.sender.seen.filter(|_| !self.is_copy());
         seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early))
