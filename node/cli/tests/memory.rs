@@ -145,7 +145,7 @@ fn large_values_that_evict_small_ones_cause_no_peak() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
-fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
+fn a_lowered_limit_returns_memory_and_keeps_most_of_what_fits() {
     const LIMIT: usize = 256 * MIB;
     let process = Process::start("log_records = 1024\nmaxmemory_policy = \"allkeys-random\"");
     let (mut client, mut numbers, content) = (process.connect(), Numbers(7), [b'x'; 6_000]);
@@ -158,7 +158,7 @@ fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
     client.ask("CONFIG SET maxmemory 256mb", &[], b"+OK\r\n");
     until("memory is returned", || process.resident() < LIMIT + PROCESS_BYTES);
     let kept: usize = field(&client.info("memory"), "used_memory_dataset").parse().unwrap();
-    assert!(kept > LIMIT / 2, "{} MiB are left", kept / MIB);
+    assert!(kept > LIMIT / 4 * 3, "{} MiB are left", kept / MIB);
 }
 
 #[test]

@@ -10,7 +10,8 @@
 //! entries fit into the holes of old ones.
 //!
 //! A limit that was just lowered is an exception. The process is then over it by the holes of the evicted entries, so
-//! entries get the whole limit until the heap has been moved together once.
+//! entries get the whole limit until the heap has been moved together once. The excess that is left then has not come
+//! from new entries, so entries give way to it by its size and no more.
 //!
 //! This module also returns memory that is no longer needed, since nothing else may trigger that for a long time:
 //! - It empties pages of the heap that are mostly unused ([`Stripe::compact`]).
@@ -141,6 +142,8 @@ pub(super) struct MemoryLimiter {
     /// The limit of the last round.
     limit: usize,
     lowering: Option<Lowering>,
+    /// The excess of the resident set when the last lowering ended, or less if some was returned since.
+    left_over: usize,
     has_huge_pages: bool,
 }
 
@@ -175,15 +178,25 @@ impl MemoryLimiter {
         }
         if limit != 0 {
             let of_crew = server.store.crew().map_or(0, |crew| crew.threads() * CREW_BUFFER_BYTES);
-            let yielded = || entries_max(limit, counted_bytes(), server.clients.buffer_bytes() + of_crew);
             if self.lowering.is_some() {
                 // The first step.
                 _ = server.store.make_room(now);
             }
-            let wanted = if self.lowering.is_some() { limit } else { yielded() };
+            let wanted = self.entries_max(counted_bytes(), server.clients.buffer_bytes() + of_crew);
             evict_to(wanted, limit, server, Rests::of(rest_max), now);
         }
         has_compacted || self.to_move > 0 || self.lowering.is_some() || !is_calm
+    }
+
+    /// Returns how many bytes entries may use in a process that holds `resident` bytes, including `buffers`.
+    fn entries_max(&mut self, resident: usize, buffers: usize) -> usize {
+        let excess = excess(self.limit, resident);
+        if self.lowering.is_some() {
+            self.left_over = excess;
+            return self.limit;
+        }
+        self.left_over = self.left_over.min(excess);
+        entries_max(self.limit, resident, buffers + self.left_over)
     }
 
     /// Takes the next step after a limit was lowered, given the bytes that entries use, and whether entries are
@@ -403,17 +416,19 @@ fn evict_to(wanted: usize, limit: usize, server: &Server, mut rests: Rests, now:
     settings.set_entries_max(entries_max.max(wanted), limit);
 }
 
-/// Returns how many bytes of `limit` entries may use in a process that holds `resident` bytes, of which `buffers` are
-/// buffers of clients or of a crew.
-///
-/// Buffers are temporary, so entries give way to them by their size and no more.
-fn entries_max(limit: usize, resident: usize, buffers: usize) -> usize {
+/// Returns how many bytes of `limit` entries may use in a process that holds `resident` bytes. Entries give way to the
+/// `temporary` ones among them, such as buffers, by their size and no more.
+fn entries_max(limit: usize, resident: usize, temporary: usize) -> usize {
+    let lasting = excess(limit, resident).saturating_sub(temporary);
+    let yielded = lasting.saturating_mul(YIELD_FACTOR - 1).saturating_add(excess(limit, resident));
+    limit.saturating_sub(yielded).max(limit / ENTRIES_SHARE_MIN)
+}
+
+/// Returns by how many bytes a resident set is over the size at which entries begin to give way.
+fn excess(limit: usize, resident: usize) -> usize {
     // A small cache varies less, and the process alone would cost it half of its entries.
     let margin = YIELD_MARGIN.min(limit / 2);
-    let over = resident.saturating_sub(limit.saturating_add(PROCESS_BYTES - margin));
-    let by_buffers = over.min(buffers);
-    let yielded = (over - by_buffers).saturating_mul(YIELD_FACTOR).saturating_add(by_buffers);
-    limit.saturating_sub(yielded).max(limit / ENTRIES_SHARE_MIN)
+    resident.saturating_sub(limit.saturating_add(PROCESS_BYTES - margin))
 }
 
 /// Returns the limit for the buffers of all clients together, in bytes.
@@ -489,6 +504,18 @@ mod tests {
         // Buffers reduce the limit by their size only.
         assert_eq!(entries_max(256 * MIB, 260 * MIB + FREE, 10 * MIB), 252 * MIB);
         assert_eq!(entries_max(256 * MIB, usize::MAX, 0), 128 * MIB);
+    }
+
+    #[test]
+    fn excess_that_a_lowered_limit_leaves_costs_entries_only_its_size() {
+        let (mut limiter, limit) = (MemoryLimiter::default(), 256 * MIB);
+        limiter.follow_limit(limit, limit, false);
+        assert_eq!(limiter.entries_max(280 * MIB + FREE, 0), limit);
+        limiter.lowering = None;
+        assert_eq!(limiter.entries_max(280 * MIB + FREE, 0), 232 * MIB);
+        assert_eq!(limiter.entries_max(260 * MIB + FREE, 0), 252 * MIB);
+        // Growth counts in full again.
+        assert_eq!(limiter.entries_max(261 * MIB + FREE, 0), 244 * MIB);
     }
 
     #[test]
