@@ -103,7 +103,8 @@ impl Collection {
             self.head.lost = self.head.lost.max(dropped);
         } else if !is_known && (is_tail || !self.members.has_any_until(dropped)) && !facts.has_all_until(dropped) {
             // The older part has not come here yet, and the source may claim that it has.
-            if self.head.is_partial() || is_tail || !piece.begins_copy() {
+            let was_served = before.born > self.head.cleared && !self.members.view().is_empty();
+            if self.head.is_partial() || is_tail || !(piece.begins_copy() || was_served) {
                 self.head.lost = self.head.lost.max(dropped);
             } else {
                 // A write stays: nothing was dropped here, so the first whole copy will do.

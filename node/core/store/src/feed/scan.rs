@@ -294,6 +294,7 @@ impl Scan {
             } else if entry.kind() == Kind::Evicted
                 && is_awaited(entry.stamp().origin)
                 && stripe.prefixes.rule(entry.key()).is_everywhere()
+                && entry.stamp().time > stripe.settings.confirmed().min(context.matrix.birth(context.consumer))
             {
                 *held_back |= hold_back(claimed, entry.stamp(), since, stripe, context);
             }

@@ -9,7 +9,7 @@
 //! have. So when an incarnation ends, or a record arrives behind the frontier, forgetting waits until all regions have
 //! heard this node again.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use clock::{Incarnation, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
@@ -56,7 +56,7 @@ impl Knowledge {
     pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
         let is_sent = || self.settings.peers() == 0 || self.coverage.is_sent(time, frontier) && self.is_covered(slot);
-        let has_arrived = || is_sent() && time <= self.arrived(slot);
+        let has_arrived = || is_sent() && time <= self.arrived(slot) && !self.has_gaps_of_absent(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
     }
 
@@ -125,7 +125,7 @@ impl Knowledge {
 
     /// Returns whether the frontier has passed the latest change of any primary, and so speaks for all present ones.
     pub(crate) fn has_frontier_of_all(&self) -> bool {
-        self.settings.frontier() > self.coverage.unsent.1
+        !self.settings.has_new_speakers.load(Relaxed) && self.settings.frontier() > self.coverage.unsent.1
     }
 
     /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before

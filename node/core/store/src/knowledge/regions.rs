@@ -1,6 +1,6 @@
 //! What the slots of a stripe have [had](crate::progress::Known) of each region.
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 use smallvec::SmallVec;
 
@@ -139,17 +139,35 @@ impl Knowledge {
         self.settings.peers() | bit(self.origin().region())
     }
 
+    /// Returns whether a slot has got writes of a removed region that it does not count as had, since memory was full.
+    ///
+    /// Finality: a client deletes such a value, and the region returns with it. The floor would not end the value, so
+    /// the slot keeps its tombstones or their traces.
+    #[inline]
+    pub(super) fn has_gaps_of_absent(&self, slot: Slot) -> bool {
+        let is_uncounted = |origin: &Origin| {
+            self.members() & bit(origin.region()) == 0
+                && self.heard.at(slot, *origin) > self.known_of(slot, origin.region())
+        };
+        self.settings.has_absent_peers()
+            && self.settings.full_until() > Time::ZERO
+            && self.keeps_lists()
+            && self.heard.origins().filter(is_uncounted).any(|origin| self.has_gaps(slot, origin.region()))
+    }
+
+    /// Returns whether a removal from a region may have overtaken additions that were passed over for lack of room.
+    fn has_gaps(&self, slot: Slot, region: RegionId) -> bool {
+        self.settings.full_until() > self.seen.least_of_regions(slot, bit(region))
+    }
+
     /// Returns how far a slot has had each origin of the regions that are no members. The base says nothing of them.
     ///
-    /// What has come after the last watermark counts too, unless memory was full then. A removal may have overtaken
-    /// additions that were passed over.
+    /// What has come after the last watermark counts too, unless it [has gaps](Self::has_gaps).
     fn of_others(&self, slot: Slot) -> impl Iterator<Item = (RegionId, Time)> {
         let members = self.members();
         [&self.seen, &self.heard].into_iter().zip([true, false]).flat_map(move |(table, has_base)| {
-            let has_gaps =
-                move |region| !has_base && self.settings.full_until() > self.seen.least_of_regions(slot, region);
-            let counts = move |region| members & region == 0 && !has_gaps(region);
-            let others = table.origins().filter(move |origin| counts(bit(origin.region())));
+            let counts = move |region| members & bit(region) == 0 && (has_base || !self.has_gaps(slot, region));
+            let others = table.origins().filter(move |origin| counts(origin.region()));
             let is_own = move |time: Time| time > if has_base { table.at(slot, self.rest()) } else { Time::ZERO };
             others.map(move |origin| (origin.region(), table.at(slot, origin))).filter(move |(_, time)| is_own(*time))
         })

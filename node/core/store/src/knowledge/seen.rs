@@ -79,9 +79,9 @@ impl Knowledge {
 
     /// Returns a time up to which no further write to a slot will arrive.
     pub(crate) fn drained_until(&self, slot: Slot) -> Time {
-        // A write stays: a newcomer is filled from a region that has evicted a collection's older part, and drains the
-        // key before it hears another region. The drain would clear members that no client has read.
-        if self.settings.has_absent_peers() || self.settings.frontier() == Time::ZERO {
+        // A write stays: a newcomer is filled from a region that has evicted a collection's older part, and one of the two
+        // drains the key before it hears a third. The drain would clear members that no client has read.
+        if self.settings.has_absent_peers() || self.settled(slot) == Time::ZERO {
             return Time::ZERO;
         }
         // A write stays: a primary fails, its successor sends a watermark, and a third region brings the failed

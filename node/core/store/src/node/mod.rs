@@ -465,7 +465,11 @@ impl Store {
     pub fn update_matrix<T>(&self, change: impl FnOnce(&mut Matrix) -> T) -> T {
         let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
         let matrix_now = Arc::make_mut(&mut matrix);
+        let changes = matrix_now.changes();
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
+        if matrix_now.changes() != changes {
+            self.settings.has_new_speakers.store(true, Relaxed);
+        }
         let removed = self.settings.peers() & !matrix_now.peers();
         if removed != 0 && self.settings.frontier() > Time::ZERO {
             self.settings.absent_since.store(self.settings.frontier().ntp64(), Relaxed);
@@ -519,6 +523,8 @@ impl Store {
                 stripe.knowledge.note_unsent(self.settings.frontier());
                 stripe.knowledge.fold_forgotten(exchanged);
             }
+            let latest = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
+            self.settings.has_new_speakers.store(latest.changes() != matrix.changes(), Relaxed);
         }
         // A replica takes the frontier of its primary, which may know of a new region first.
         if !is_replica {

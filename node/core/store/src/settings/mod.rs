@@ -56,6 +56,8 @@ pub struct Settings {
     frontier_limit: AtomicU64,
     /// See [`copied_as_of`](Self::copied_as_of); in nanoseconds.
     copied_as_of: AtomicU64,
+    /// Whether the speakers have changed since the frontier was last computed.
+    pub(crate) has_new_speakers: AtomicBool,
     confirmed: AtomicU64,
     exchanged: AtomicU64,
     batch_stretch: AtomicU32,
@@ -125,6 +127,7 @@ impl Default for Settings {
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
             copied_as_of: AtomicU64::new(u64::MAX),
+            has_new_speakers: AtomicBool::new(false),
             confirmed: AtomicU64::new(0),
             exchanged: AtomicU64::new(0),
             batch_stretch: AtomicU32::new(1),

@@ -15,7 +15,7 @@ use crate::{
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
     progress::{Known, Seen, Trace},
-    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State, bit},
+    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State},
 };
 
 impl Stripe {
@@ -189,12 +189,9 @@ impl Stripe {
                 if !is_newcomer || self.counters.evicted == 0 && content.can_vouch() && is_all_new {
                     head.lost = Time::ZERO;
                 }
-                // Finality: a collection is emptied and created again, and a member region repeats an old batch. A
-                // small creation leaves out the removals, so only `gone` keeps the old members out.
-                if !content.is_small_creation()
-                    || self.knowledge.is_newcomer(at.slot, region)
-                    || self.knowledge.members() & bit(region) == 0
-                {
+                // Finality: a collection is deleted and created again, and a stale node sends the old members. Only
+                // `gone` keeps those out.
+                if !content.is_small_creation() && content.may_have_live(|write| write <= floor) {
                     head.gone = Stamp::ZERO;
                 }
             }

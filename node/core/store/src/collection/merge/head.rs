@@ -102,10 +102,15 @@ impl Collection {
         // Finality: an evicting region begins a remainder while a region joins. If this node waited for the newcomer,
         // the expired members would take the new expiry.
         if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_linked_until(end.time) {
-            self.clear(end);
-            // The source has never had the old collection. Other regions may take its expiry before they end that.
-            merged.is_missed = sent.gone < end;
+            self.end_before(end, piece, merged);
         }
+    }
+
+    /// Carries out an expiry that has passed before the creation of a piece.
+    fn end_before(&mut self, end: Stamp, piece: &Content<'_>, merged: &mut Merged) {
+        self.clear(end);
+        // Agreement: the source's floor does not cover the old members, so it may take them for a part of its key.
+        merged.is_missed |= piece.head.gone < end;
     }
 
     /// Merges the shape, and what has ended.
@@ -153,7 +158,7 @@ impl Collection {
             if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
                 // Finality: an expiry that has passed before the source's creation has ended the members here too.
                 match self.head.end().filter(|end| *end < sent.named && !facts.is_copy()) {
-                    Some(end) => self.clear(end),
+                    Some(end) => self.end_before(end, piece, merged),
                     None => self.head.end_expiry(),
                 }
                 merged.is_regained = true;
