@@ -107,7 +107,22 @@ impl Collection {
 
 /// Returns what becomes of a live member that its reader removes with this stamp; `None` for a plain removal.
 pub(super) fn removal(shape: Shape, member: Member<'_>, stamp: Stamp, dropped: Time) -> Option<Written> {
-    // Elsewhere no name is added twice.
-    let is_reused = matches!(shape, Shape::Hash | Shape::Set | Shape::SortedSet | Shape::Counter);
-    is_reused.then(|| Tally::of(Some(member)).take(stamp, dropped)?.write(shape))?
+    reuses_names(shape).then(|| Tally::of(Some(member)).take(stamp, dropped)?.write(shape))?
+}
+
+/// As [`removal`], for the writes up to `until` of a member that is not live here.
+pub(super) fn removal_until(
+    shape: Shape,
+    held: Option<Member<'_>>,
+    [until, stamp]: [Stamp; 2],
+    dropped: Time,
+) -> Option<Written> {
+    let mut tally = Tally::of(held);
+    tally.bound(until);
+    (reuses_names(shape) && tally.terms().next().is_none()).then(|| tally.take(stamp, dropped)?.write(shape))?
+}
+
+/// Returns whether a member of this shape may be added again.
+const fn reuses_names(shape: Shape) -> bool {
+    matches!(shape, Shape::Hash | Shape::Set | Shape::SortedSet | Shape::Counter)
 }

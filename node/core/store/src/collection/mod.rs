@@ -89,7 +89,7 @@ pub(crate) use self::{
     ending::Expiries,
     head::Head,
     members::{Garbage, Members},
-    merge::{Facts, Merged},
+    merge::{Facts, Merged, Unsettled},
     order::Place,
     piece::{Content, Cut, Wanted},
     staged::{Fit, Staged},
@@ -253,12 +253,18 @@ impl Collection {
         (greatest, is_more_due)
     }
 
-    /// Makes some members plain writes with a new stamp, so that all regions take them as they are here.
-    pub(crate) fn rewrite(&mut self, names: &[Box<[u8]>], stamp: Stamp) {
-        for name in names {
-            let mut leaf = Vec::new();
-            let held = self.members.view().member(name).unwrap_or(Member::plain(&**name, None, stamp));
-            leaf::append(&mut leaf, &held.rewritten(stamp));
+    /// Writes some members again with a new stamp, so that all regions take them as they are here.
+    ///
+    /// A write stays: another region adds a member again that is in doubt here. So the removal ends only the doubted
+    /// write, as a [`drain`] ends only what it has read.
+    pub(crate) fn rewrite(&mut self, members: &[Unsettled], stamp: Stamp) {
+        for Unsettled { name, doubted } in members {
+            let (mut leaf, shape, dropped) = (Vec::new(), self.members.shape, self.head.dropped);
+            let held = self.members.view().member(name);
+            match doubted.and_then(|doubted| drain::removal_until(shape, held, [doubted, stamp], dropped)) {
+                Some(removal) => leaf::append(&mut leaf, &removal.member(name)),
+                None => leaf::append(&mut leaf, &held.unwrap_or(Member::plain(&**name, None, stamp)).rewritten(stamp)),
+            }
             Leaf(&leaf).members().for_each(|member| _ = self.members.set(member));
         }
         self.head.top = stamp;

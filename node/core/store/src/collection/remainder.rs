@@ -98,10 +98,13 @@ impl Collection {
             && !before.is_partial()
             && !before.awaits_creation();
         let is_tail = !before.has_begun(|named| facts.has_seen(named)) && self.members.has_any_until(dropped);
+        // Finality: older removals do not show that the older part is here. Without the remainder's floor, a delete that
+        // its source has forgotten would end nothing that arrives later.
+        let has_older = || self.members.has_any_until(dropped) && self.has_live_until(dropped);
         if facts.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
-        } else if !is_known && (is_tail || !self.members.has_any_until(dropped)) && !facts.has_all_until(dropped) {
+        } else if !is_known && !facts.has_all_until(dropped) && (is_tail || !has_older()) {
             // The older part has not come here yet, and the source may claim that it has.
             let was_served = before.born > self.head.cleared && !self.members.view().is_empty();
             if self.head.is_partial() || is_tail || !(piece.begins_copy() || was_served) {
@@ -118,6 +121,11 @@ impl Collection {
             self.drop_until(dropped);
         }
         true
+    }
+
+    /// Returns whether a live member has a write up to a time.
+    pub(super) fn has_live_until(&self, time: Time) -> bool {
+        self.members.view().has_change(Time::ZERO, |member| member.value.is_some() && member.oldest().time <= time)
     }
 
     /// Returns whether a hidden collection should wait for a third region, instead of taking over the remainder of a

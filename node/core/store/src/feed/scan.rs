@@ -386,10 +386,15 @@ fn tell_traces(
     if stripe.knowledge.traces(slot).is_none() {
         untraced.stamp = untraced.stamp.max(stripe.floor(slot));
     }
-    let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
+    let consumer = bit(context.consumer.region());
+    let has_returned = stripe.settings.former_peers() & consumer != 0;
     let is_local = context.other_region().is_none();
     let list = stripe.knowledge.list(slot).filter(|_| has_returned || is_local);
-    let since = if is_local { stripe.settings.absent_since() } else { Time::ZERO };
+    let since = match is_local {
+        true => stripe.settings.absent_since(),
+        false if has_returned && stripe.knowledge.newcomers() & consumer != 0 => stripe.knowledge.absence_start(),
+        false => Time::ZERO,
+    };
     let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
     // Traces can be large, so they are not even written for a consumer that knows none.
     if context.vocabulary == Vocabulary::All

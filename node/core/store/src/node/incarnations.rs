@@ -67,11 +67,14 @@ impl Store {
     /// frontier has passed `until`. Forgetting waits for the new regions, too: the frontier so far says nothing
     /// about them.
     pub(super) fn welcome(&self, added: u64, until: Time) {
-        // The peers with which a node starts are no newcomers.
+        (0..self.stripes()).for_each(|index| self.lock(index).welcome(added, until));
+    }
+
+    /// Returns the newcomers among some `added` regions. The peers with which a node starts are none.
+    pub(super) fn newcomers_among(&self, added: u64) -> u64 {
         let has_heard_any = || self.matrix().live_origins().any(|origin| origin.region() != self.origin().region());
         let has_started = self.settings.frontier() > Time::ZERO || has_heard_any();
-        let added = if has_started { added } else { added & self.settings.former_peers() };
-        (0..self.stripes()).for_each(|index| self.lock(index).welcome(added, until));
+        if has_started { added } else { added & self.settings.former_peers() }
     }
 
     /// Returns the peers that are no newcomers, with one bit for each id.

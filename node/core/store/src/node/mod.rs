@@ -481,7 +481,7 @@ impl Store {
         let after = matrix_now.forgetting().after;
         drop(matrix);
         if added != 0 {
-            self.welcome(added, self.settings.frontier().after(after));
+            self.welcome(self.newcomers_among(added), self.settings.frontier().after(after));
             // From here on, forgetting waits for the new regions.
             let matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
             self.settings.set_peers(matrix.peers());

@@ -368,6 +368,11 @@ impl Told {
         self.untraced.early.max(if has_traces { self.traces.latest } else { Time::ZERO })
     }
 
+    /// Returns whether the source, which is in another region, had removed this one.
+    pub(crate) fn was_absent(&self) -> bool {
+        self.list.is_some() || self.listed_since > Time::ZERO
+    }
+
     /// Returns whether the source has forgotten nothing of a key before all regions had seen it.
     pub(crate) fn is_settled(&self, key: &[u8]) -> bool {
         self.untraced.early == Time::ZERO && !self.traces.has_key(Trace::of_key(key), u64::MAX)

@@ -16,6 +16,7 @@ use crate::{
 pub(super) struct Before {
     pub(super) gone: Stamp,
     born: Stamp,
+    dropped: Time,
     greatest: Stamp,
     expiry: Option<Expiry>,
     /// Whether readers saw it.
@@ -30,6 +31,7 @@ impl Before {
         Self {
             gone: head.gone,
             born: head.born,
+            dropped: head.dropped,
             greatest: head.greatest(),
             expiry: head.expiry,
             was_value,
@@ -187,7 +189,9 @@ impl Stripe {
     ) {
         let is_used = merged.shows_use || merged.has_lost || before.was_value;
         if !head.is_lacking() {
-            let may_get_more = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
+            // Agreement: the copy of an equal remainder says nothing about the regions that have more.
+            let has_gained = merged.has_adopted && (before.was_lacking || head.dropped != before.dropped);
+            let may_get_more = head.dropped > Time::ZERO && (merged.wants_copy || !has_gained);
             if !may_get_more && !head.awaits_creation() {
                 self.end_lack(at.slot, key);
             }

@@ -138,7 +138,7 @@ impl Stripe {
         };
         let [has, has_for_own] = self.knowledge.seen_against(slot, &forgotten, (source, seen), matrix);
         // Finality: this region is removed before it has heard a new one, which then deletes its keys.
-        let was_absent = source == Source::Region && end.told.is_some_and(|told| told.list.is_some());
+        let was_absent = source == Source::Region && end.told.is_some_and(Told::was_absent);
         let has_for_own = if was_absent { has.clone() } else { has_for_own };
         let untraced = |told: &Told| {
             let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));

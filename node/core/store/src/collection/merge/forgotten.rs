@@ -162,7 +162,6 @@ impl Collection {
                 tally.join(theirs.clone());
                 return ended.extend(tally.writes().ne(theirs.writes()).then(|| (member.name.to_vec(), None)));
             }
-            let terms = tally.terms_in_doubt(&theirs, reach);
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
@@ -174,6 +173,11 @@ impl Collection {
                     && *term <= gone
                     && facts.source_has_seen(*term)
             };
+            // Agreement: the source has ended this write and forgotten that, and then taken a newcomer's older one.
+            let is_plain = |it: Member<'_>| it.tally.is_empty() && member.tally.is_empty();
+            let is_outlived =
+                sent(&member.name).is_some_and(|it| is_plain(it) && it.stamp < member.stamp) && was_held(&member.stamp);
+            let terms = if is_outlived { vec![member.stamp] } else { tally.terms_in_doubt(&theirs, reach) };
             let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
@@ -202,7 +206,7 @@ impl Collection {
                 let is_doubt = Some(removed) > known;
                 let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
                 if is_doubt {
-                    merged.note_removed(&member.name, goes_on);
+                    merged.note_removed(&member.name, removed, goes_on);
                 }
                 let is_left = member.stamp > gone.max(removed) || goes_on;
                 if !is_left && to.is_some() && !facts.is_copy() {

@@ -185,10 +185,9 @@ impl Collection {
             None if member.stamp > gone => {
                 let is_removed = member.stamp <= changed
                     && member.value.is_some()
-                    && !facts.has_seen(member.stamp)
                     && facts.is_traced(&member.name, member.stamp, &self.head, changed, can_vouch);
                 if is_removed {
-                    merged.note_removed(&member.name, false);
+                    merged.note_removed(&member.name, member.stamp, false);
                 }
                 !is_removed
             }
@@ -198,7 +197,7 @@ impl Collection {
             None => {
                 let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], can_vouch, facts, merged);
                 if verdict == Verdict::Removed {
-                    merged.note_removed(&member.name, false);
+                    merged.note_removed(&member.name, member.stamp, false);
                 }
                 verdict == Verdict::Accepted
             }

@@ -43,9 +43,17 @@ pub(crate) struct Merged {
     /// Whether another region may have more of a [remainder](crate::collection::remainder), or of a creation.
     pub(crate) wants_copy: bool,
     /// The members that have to be written again, since other regions may have merged them otherwise.
-    pub(crate) unsettled: Vec<Box<[u8]>>,
+    pub(crate) unsettled: Vec<Unsettled>,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(crate) conflict: Option<(Clash, Stamp, Stamp)>,
+}
+
+/// A member that has to be written again.
+#[derive(Debug)]
+pub(crate) struct Unsettled {
+    pub(crate) name: Box<[u8]>,
+    /// Its latest write that was taken as removed; `None` if it stays.
+    pub(crate) doubted: Option<Stamp>,
 }
 
 impl Merged {
@@ -82,13 +90,13 @@ impl Merged {
     }
 
     /// Notes a member of which a write was taken as [removed](super::Verdict::Removed).
-    pub(super) fn note_removed(&mut self, name: &[u8], is_left: bool) {
+    pub(super) fn note_removed(&mut self, name: &[u8], write: Stamp, is_left: bool) {
         self.has_refused = true;
         if is_left {
             // Its tally keeps the removal.
             self.is_missed = true;
         } else {
-            self.unsettled.push(name.into());
+            self.unsettled.push(Unsettled { name: name.into(), doubted: Some(write) });
         }
     }
 

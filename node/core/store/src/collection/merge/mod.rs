@@ -26,12 +26,11 @@ use clock::{Stamp, Time};
 
 pub(crate) use self::{
     facts::{Facts, Verdict},
-    merged::Merged,
+    merged::{Merged, Unsettled},
 };
 use super::{
     Collection,
     head::Head,
-    leaf::Member,
     piece::{Content, Extent},
     staged::Staged,
 };
@@ -93,8 +92,7 @@ impl Collection {
             // A write stays: the source has evicted a write that has not come here, and relays its watermark. If this
             // remainder left out less than the source's, its copy would remove that write everywhere.
             let dropped = if piece.can_vouch() { self.head.dropped_by(&piece.head) } else { piece.head.lost };
-            let is_live = |member: Member<'_>| member.value.is_some() && member.oldest().time <= dropped;
-            if !facts.has_all_until(dropped) && !self.members.view().has_change(Time::ZERO, is_live) {
+            if !facts.has_all_until(dropped) && !self.has_live_until(dropped) {
                 self.drop_in_doubt(dropped, piece.head.gone);
                 self.head.lost = self.head.lost.max(dropped);
             }

@@ -45,9 +45,9 @@ impl Collection {
         joined.join(sent);
         let is_left = joined.terms().next().is_some();
         if is_removed {
-            merged.note_removed(&member.name, is_left);
+            merged.note_removed(&member.name, joined.reset().unwrap_or(member.stamp), is_left);
         } else if joined.is_overfull() && !head.is_partial() && !facts.is_copy() {
-            merged.unsettled.push((*member.name).into());
+            merged.unsettled.push(super::Unsettled { name: (*member.name).into(), doubted: None });
         }
         if joined == held
             || held == Tally::default() && !is_left && !is_kept && joined.writes().all(|it| terms.is_old(it, facts))

@@ -486,7 +486,8 @@ impl Tally<'_> {
         }
     }
 
-    fn bound(&mut self, stamp: Stamp) {
+    /// Ends the terms up to a stamp, which need not be that of a write.
+    pub(super) fn bound(&mut self, stamp: Stamp) {
         self.join(Self { base: Some(Base { stamp, value: None, is_stand_in: true }), ..Self::default() });
     }
 

@@ -11,7 +11,7 @@ use crate::{
     limits::SHRINKING_BYTES_MIN,
     memory::Entry,
     node::Store,
-    records::{Address, Kind, Record, Sabotage, State},
+    records::{Address, Record, Sabotage, State},
     stripe::Stripe,
 };
 
@@ -46,7 +46,7 @@ pub(super) fn replacement_waits(stripe: &Stripe, at: Address, key: &[u8], conten
     let held = stripe.find(at, key).map(|handle| Entry::at(&stripe.heap, handle))?;
     let cleared = stripe.stored(held).map_or(held.stamp(), |stored| stored.head().cleared);
     let makes_room = |bytes| !content.has_live_member() || bytes_of(stripe, held) >= bytes + SHRINKING_BYTES_MIN;
-    (held.kind() == Kind::Value && content.replaces(cleared)).then(|| !content.bytes_of_all().is_some_and(makes_room))
+    content.replaces(cleared).then(|| !content.bytes_of_all().is_some_and(makes_room))
 }
 
 fn bytes_of(stripe: &Stripe, held: Entry<'_>) -> usize {

@@ -153,7 +153,7 @@ impl Facts<'_> {
                 let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
                 let is_copied = !has_met && (self.has_foreign || self.is_absent)
                     || (!has_met || reached > Time::ZERO) && has_lost();
-                let was_absent = self.sender.told.is_some_and(|told| told.list.is_some() && !self.is_copy());
+                let was_absent = self.sender.region.is_some() && self.sender.told.is_some_and(|told| told.was_absent());
                 !self.here.is_newcomer(self.slot, origin.region()) || is_early || is_copied || was_absent
             };
             let is_heard_primary = is_real(origin) && origin.region() != own && ours.at(origin) > ours.base();

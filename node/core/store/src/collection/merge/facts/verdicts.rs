@@ -92,12 +92,12 @@ impl Facts<'_> {
             && self.unseen_until(gone, true) | self.missed_ahead(Stamp::ZERO, gone) != 0
     }
 
-    /// Returns the stamp up to which another region may have removed members, and forgotten the key with them. Only
-    /// their traces have come here, so the key's own floor may be lower.
+    /// Returns the stamp up to which members may have been removed, and the key forgotten with them. Only their traces
+    /// are left, so the key's own floor may be lower.
     #[inline]
     pub(crate) fn changed_until(&self) -> Stamp {
-        let others = || [!bit(self.here.origin().region()); 2];
-        let is_changed = |traces: &Traces| !self.is_copy() && traces.has_change_by(Trace::of_key(self.key), others());
+        let is_changed =
+            |traces: &Traces| !self.is_copy() && traces.has_change_by(Trace::of_key(self.key), [u64::MAX; 2]);
         if self.here.traces(self.slot).is_some_and(is_changed) { self.floor } else { Stamp::ZERO }
     }
 
