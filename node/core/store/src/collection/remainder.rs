@@ -100,7 +100,7 @@ impl Collection {
         let is_tail = !before.has_begun(|named| facts.has_seen(named)) && self.members.has_any_until(dropped);
         // Finality: older removals do not show that the older part is here. Without the remainder's floor, a delete that
         // its source has forgotten would end nothing that arrives later.
-        let has_older = || self.members.has_any_until(dropped) && self.has_live_until(dropped);
+        let has_older = || self.has_live_until(dropped);
         if facts.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
@@ -125,7 +125,8 @@ impl Collection {
 
     /// Returns whether a live member has a write up to a time.
     pub(super) fn has_live_until(&self, time: Time) -> bool {
-        self.members.view().has_change(Time::ZERO, |member| member.value.is_some() && member.oldest().time <= time)
+        let is_older = |member: Member<'_>| member.value.is_some() && member.oldest().time <= time;
+        self.members.has_any_until(time) && self.members.view().has_change(Time::ZERO, is_older)
     }
 
     /// Returns whether a hidden collection should wait for a third region, instead of taking over the remainder of a
@@ -220,7 +221,7 @@ impl Collection {
         let dropped = self.head.dropped;
         let has_older = |member: Option<Member<'_>>| Tally::of(member).terms().any(|term| term.time <= dropped);
         let has_more = |sent: Member<'_>| has_older(self.members.view().member(&sent.name)) && !has_older(Some(sent));
-        self.members.has_any_until(dropped)
+        self.has_live_until(dropped)
             && (piece.leaf.members().all(|sent| sent.oldest().time > dropped) || piece.leaf.members().any(has_more))
     }
 

@@ -113,8 +113,11 @@ fn counters_beside<'s>(
         let counter = stripe.stored(entry).filter(|it| it.shape() == Shape::Counter && entry.kind() == Kind::Value);
         counter.filter(|counter| counter.head().latest.iter().any(is_ahead))
     };
-    // A write stays: a remainder that comes without its slot's traces may cause doubt.
-    let is_safe = move |counter: Stored<'_>| !counter.head().is_partial() || stripe.knowledge.traces(slot).is_none();
+    // A write stays: a remainder with a recent floor may cause doubt, unless its slot's traces come with it.
+    let is_safe = move |counter: Stored<'_>| {
+        let head = counter.head();
+        !head.is_partial() || head.gone.time <= stripe.settings.frontier() || stripe.knowledge.traces(slot).is_none()
+    };
     others_in(stripe, slot, answer, recent(answer).is_some()).filter(move |entry| recent(*entry).is_some_and(is_safe))
 }
 

@@ -5,7 +5,7 @@
 //! them, and again when they, or the map, have changed. A feed to another region is about the slots that its node owned
 //! when the feed began and still owns. When a slot moves away, the feed stops reporting it before any of its data is
 //! dropped here. A slot that has moved in since needs a new feed, which is made when the consumer has reported what it
-//! has seen there ([`Feed::lacks_slots`]).
+//! has seen there ([`Feed::lacks_slots`]). Until then the node's own watermark stands still.
 
 use std::sync::Arc;
 
@@ -71,6 +71,11 @@ impl Feed {
         })??;
         if self.consumer.region() == least.origin.region() {
             return Some(least);
+        }
+        if self.owned.is_some() && self.lacks_slots(store) {
+            // A write stays: a slot moves here, and the consumer reports a later watermark before it knows of that. A
+            // third region would take the report for one about this slot too, and pass over its writes.
+            return None;
         }
         let limit = self.promise_limit.min(store.settings().succession.limit(now));
         Some(Stamp { time: least.time.min(limit), ..least })

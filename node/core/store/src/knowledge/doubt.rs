@@ -6,7 +6,7 @@ use node_protocol::slot::Slot;
 use super::{Knowledge, Source};
 use crate::{
     progress::{FloorParts, Forgotten, Matrix, Seen, all_of},
-    records::{Sabotage, bit},
+    records::{Sabotage, bit, regions_in},
 };
 
 impl Knowledge {
@@ -47,6 +47,22 @@ impl Knowledge {
     pub(crate) fn doubt_at(&self, seen: &Seen, slot: Slot, key: &[u8]) -> Time {
         let forgotten = self.forgotten(slot);
         forgotten.untraced(self.untraced_for(slot, key, forgotten.unseen_regions(seen, Time::MAX))).doubt(seen)
+    }
+
+    /// As [`doubt_at`](Self::doubt_at), for a former primary of this region.
+    ///
+    /// A write stays: the primary fails, and its successor takes over the floor of a region that is linked only then. That
+    /// region has had nothing of the former primary, so its floor ends none of the writes that this one returns.
+    pub(crate) fn doubt_at_former(&self, seen: &Seen, slot: Slot, key: &[u8]) -> Time {
+        let mut seen = seen.clone();
+        let first = Some(self.settings.first_frontier()).filter(|time| *time > Time::ZERO).unwrap_or(Time::MAX);
+        for region in regions_in(self.settings.peers() & !self.settings.former_peers()) {
+            let is_new = self.newcomers() & bit(region) != 0 || self.forgotten_of(slot, all_of(region)) < first;
+            if is_new && seen.at(all_of(region)) == Time::ZERO {
+                seen.advance(all_of(region), Time::MAX);
+            }
+        }
+        self.doubt_at(&seen, slot, key)
     }
 
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are

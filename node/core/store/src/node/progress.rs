@@ -62,6 +62,15 @@ impl Store {
                 *least = here.map_or(*least, |here| here.min(*least));
             }
         }
+        // A write stays: a slot moves to a speaker that is not heard here, and a third region brings its later writes to
+        // the slots of its former claim. That region would take the report for one about the new slot too.
+        let matrix = self.matrix();
+        for (origin, least) in &mut minima {
+            let certain = matrix.claimed_until(*origin);
+            if certain < *least && *least < Time::MAX {
+                *least = self.seen_of_unheard(origin.region(), Time::ZERO).clamp(certain, *least);
+            }
+        }
         let mut minima: Seen = minima.into_iter().filter(|(_, time)| *time > Time::ZERO).collect();
         if base < Time::MAX {
             minima.raise_base(base);

@@ -218,11 +218,11 @@ impl Stripe {
         let has_doubted = merged.doubted > Time::ZERO;
         // A replica only follows its primary, which has counted the loss. What has expired does not count as doubt.
         if sender.source != Source::Original {
-            // A source that has forgotten nothing early has lost writes only by evicting them.
+            // A source that has forgotten nothing of the key early has lost writes only by evicting them.
             let (is_lost, sent) = (merged.has_lost && is_lacking, &content.head);
-            let is_doubt = (has_doubted || is_lost && !content.ends_only_seen) && !has_passed(before.expiry, now);
-            let is_evicted =
-                is_lacking && merged.has_new_lack && !sent.lacks.0.is_empty() || is_lost && content.ends_only_seen;
+            let is_forgotten = !content.ends_only_seen && sent.gone > Stamp::ZERO;
+            let is_doubt = (has_doubted || is_lost && is_forgotten) && !has_passed(before.expiry, now);
+            let is_evicted = is_lacking && merged.has_new_lack && !sent.lacks.0.is_empty() || is_lost && !is_forgotten;
             self.counters.refused_news += u64::from(merged.has_refused && !has_passed(sent.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_doubt && before.was_value);
             if before.was_value && is_evicted {

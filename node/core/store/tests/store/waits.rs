@@ -2,7 +2,7 @@
 
 use clock::Time;
 use node_protocol::slot::{Slot, SlotSet};
-use node_store::{Feed, Intake, Polled, Reached, Scope, Seen, Store, StoreOptions, Token, Wait};
+use node_store::{Feed, FeedItem, Intake, Polled, Reached, Scope, Seen, Store, StoreOptions, Token, Wait};
 
 use crate::support::{at_ms, held, options, origin, parcel::Parcel, region, write};
 
@@ -118,6 +118,34 @@ fn report_of_a_feed_that_lacks_a_taken_slot_does_not_count() {
 }
 
 #[test]
+fn watermark_stands_still_until_the_feed_has_a_taken_slot() {
+    let (one, other, far) = regions();
+    let mut feed = link(&other, &far, 5);
+    give(&one, &other, "a", 20);
+    drain(&mut feed, &other, &mut Intake::of_region(None).sent_by(region(1)), &far, 30);
+    assert!(far.seen_minima(at_ms(30)).at(other.origin()) < at_ms(20).wall);
+    link(&other, &far, 40);
+    assert!(far.seen_minima(at_ms(40)).at(other.origin()) >= at_ms(40).wall);
+}
+
+#[test]
+fn report_of_a_relayed_speaker_goes_no_further_than_its_whole_region() {
+    let (one, other, far) = regions();
+    link(&other, &far, 5);
+    link(&one, &far, 10);
+    // The second primary may have taken a slot of the first one by now.
+    let relayed = |from: &Store, ms| {
+        let speaks = FeedItem::Speaks { origin: from.origin(), epoch: 0, slots: from.claim().slots };
+        let mut intake = Intake::of_region(None).sent_by(region(3));
+        for item in [speaks, FeedItem::Watermark { origin: from.origin(), time: at_ms(ms).wall }] {
+            intake.take(&far, &item, &Seen::new(), at_ms(ms)).unwrap();
+        }
+        far.seen_minima(at_ms(ms)).at(other.origin()).unix_ms()
+    };
+    assert_eq!([relayed(&other, 50), relayed(&one, 60)], [10, 50].map(|ms| at_ms(ms).wall.unix_ms()));
+}
+
+#[test]
 fn wait_for_replicas_follows_the_slot() {
     let (one, other, far) = regions();
     // The new owner has promised this much to its replica before it had the slot.
@@ -183,7 +211,9 @@ fn give(from: &Store, to: &Store, key: &str, ms: u64) {
 fn link(from: &Store, to: &Store, ms: u64) -> Feed {
     let scope = Scope::Region(from.origin().region());
     let mut feed = Feed::resume(from, scope, to.origin(), to.seen_table(at_ms(0)));
-    drain(&mut feed, from, &mut Intake::of_region(Some((*to.claim().slots).clone())), to, ms);
+    to.update_matrix(|matrix| matrix.announce(from.origin(), at_ms(0).wall, &from.claim()));
+    let mut intake = Intake::of_region(Some((*to.claim().slots).clone())).sent_by(from.origin().region());
+    drain(&mut feed, from, &mut intake, to, ms);
     report(from, to, ms);
     feed
 }

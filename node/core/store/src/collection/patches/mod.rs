@@ -138,8 +138,8 @@ impl Collection {
         // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
         let is_all = facts.is_copy() && piece.can_vouch();
         // A region with an older part answers the creation before any region folds it.
-        let is_unanswered =
-            head.resent < head.named && (head.named <= base || facts.is_settled(head.named)) && !facts.is_copy();
+        let is_everywhere = head.named <= base || head.named.time <= facts.here.settings.frontier();
+        let is_unanswered = head.resent < head.named && is_everywhere && !facts.is_copy();
         let is_level =
             head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && (is_all || is_unanswered);
         let has_arrived = sent.is_some() || is_all || facts.has_all_until(base.time);

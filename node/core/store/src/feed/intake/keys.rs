@@ -271,7 +271,11 @@ impl Intake {
                     || is_listed
                     || self.is_repair
                     || stripe.lacks.contains(slot, record.key);
-                *of == slot && is_wanted && record.stamp.time > stripe.knowledge.doubt_at(seen, slot, record.key)
+                let doubt = || match self.source {
+                    Source::Replica => stripe.knowledge.doubt_at_former(seen, slot, record.key),
+                    _ => stripe.knowledge.doubt_at(seen, slot, record.key),
+                };
+                *of == slot && is_wanted && record.stamp.time > doubt()
             })
     }
 }

@@ -22,8 +22,8 @@ use std::{
     sync::Arc,
 };
 
-use clock::{Incarnation, Origin, RegionId, Time};
-use node_protocol::slot::{Slot, SlotSet};
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use node_protocol::slot::{SLOTS, Slot, SlotSet};
 
 use self::rounds::Round;
 use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
@@ -76,6 +76,8 @@ struct Speaker {
     claim: Claim,
     /// Whether the origin has made a claim in this node's present incarnation. A replica hears none.
     is_current: bool,
+    /// Its latest watermark that has not come through a third region. It had no other slots until then.
+    direct: Time,
     /// The part of the claim that no younger claim covers; never empty.
     slots: Arc<SlotSet>,
     /// The latest report of what it has seen: the least over its slots.
@@ -86,7 +88,8 @@ struct Speaker {
 
 impl Speaker {
     fn new(birth: Time, claim: Claim) -> Self {
-        Self { birth, slots: claim.slots.clone(), claim, is_current: true, seen: Seen::new(), replicated: Time::MAX }
+        let (slots, seen) = (claim.slots.clone(), Seen::new());
+        Self { birth, slots, claim, is_current: true, direct: Time::ZERO, seen, replicated: Time::MAX }
     }
 }
 
@@ -169,6 +172,19 @@ impl Matrix {
     pub(crate) fn note_relayed(&mut self, origin: Origin, slots: &SlotSet) {
         self.relayed.note(origin, slots, false);
         self.changes += 1;
+    }
+
+    /// Returns the time after which a speaker of another region may have got slots without this node's knowledge.
+    pub(crate) fn claimed_until(&self, origin: Origin) -> Time {
+        let speaker = self.regions.get(&origin.region()).and_then(|region| region.get(&origin));
+        let may_grow = |it: &&Speaker| origin.region() != self.own && it.claim.slots.len() < usize::from(SLOTS);
+        speaker.filter(may_grow).map_or(Time::MAX, |speaker| speaker.direct)
+    }
+
+    /// Records a watermark that has come from its own speaker.
+    pub(crate) fn note_direct(&mut self, Stamp { time, origin }: Stamp) {
+        let speaker = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin));
+        speaker.into_iter().for_each(|speaker| speaker.direct = time);
     }
 
     /// Returns the origins that are only [relayed](super::relayed).

@@ -272,3 +272,35 @@ fn removal_that_has_come_as_a_trace_ends_the_member_of_a_third_region() {
     Link::new(asia, eu, 40).flow(40);
     assert_eq!(members(eu, 40), ["a", "b"]);
 }
+
+#[test]
+fn removal_in_doubt_does_not_end_a_concurrent_write_of_its_member() {
+    let [us, eu, asia] = regions();
+    run(&eu, "SADD {t}k c", 6);
+    run(&us, "SREM {t}k c", 7);
+    forget_early(&us, 8);
+    let mut link = Link::new(&eu, &us, 9);
+    let (batch, _) = link.send(at_ms(9), usize::MAX);
+    run(&eu, "SREM {t}k c", 10);
+    run(&eu, "SADD {t}k c", 11);
+    link.deliver(&batch, at_ms(12), || {});
+    assert_eq!(members(&us, 12), ["a", "b"]);
+    settle(&[&us, &eu, &asia], 20);
+    assert_eq!([&us, &eu, &asia].map(|store| members(store, 30)), [["a", "b", "c"]; 3]);
+}
+
+#[test]
+fn forgotten_delete_stays_final_in_a_region_that_held_only_removed_members() {
+    let [us, eu, asia] = regions();
+    run(&eu, "SREM {t}k a b", 5);
+    run(&asia, "SADD {t}k c", 6);
+    run(&us, "DEL {t}k", 7);
+    forget_early(&us, 8);
+    run(&us, "SADD {t}k d", 9);
+    for (from, to) in [(&us, &eu), (&eu, &us), (&asia, &eu), (&asia, &us)] {
+        Link::new(from, to, 10).flow(10);
+    }
+    assert_eq!([&us, &eu].map(|store| run(store, "SISMEMBER {t}k c", 10)), [[":0"]; 2]);
+    let ms = settle_and_ask(&[&us, &eu, &asia], 20);
+    assert_eq!([&us, &eu, &asia].map(|store| members(store, ms)), [["d"]; 3]);
+}
