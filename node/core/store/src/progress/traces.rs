@@ -159,7 +159,7 @@ pub(crate) struct Told {
     pub(crate) known: Known,
     /// The keys that it has forgotten while a region was absent, if it has sent them.
     pub(crate) list: Option<Traces>,
-    /// The time after which it lists such keys; zero if it does not, or has not said so.
+    /// The time after which it lists such keys; zero if it has not said so. A returning region is always told.
     pub(crate) listed_since: Time,
 }
 
