@@ -133,12 +133,17 @@ impl Facts<'_> {
         let has_met = ours.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
         // A predecessor has met the others if the source has more of its writes than this node.
         let is_predecessor = |origin| are_siblings(origin, self.here.origin()) && origin != self.here.origin();
-        let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > ours.at(origin));
+        // A write stays: this node forgets an old incarnation, and a returning region still lists it.
+        let is_forgotten = |of: Origin| {
+            let is_later = |other: Origin| is_predecessor(other) && other.incarnation().is_after(of.incarnation());
+            has_met && is_predecessor(of) && ours.listed(of).is_none() && ours.iter().any(|(other, _)| is_later(other))
+        };
+        let lacks = |origin, time| time > ours.at(origin) && !is_forgotten(origin);
+        let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && lacks(origin, time));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
             // Finality: a primary sends a delete and fails, and the source forgets the delete early. The watermark of the
             // successor passes it. Unless the source counts as ahead, this node keeps the deleted members.
-            let has_last_writes =
-                is_early && !self.is_copy() && time > seen.base() && ours.at(origin) < time.min(until);
+            let has_last_writes = is_early && !self.is_copy() && time > seen.base() && lacks(origin, time.min(until));
             if is_predecessor(origin) {
                 return has_last_writes;
             }
