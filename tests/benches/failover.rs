@@ -32,7 +32,7 @@ fn main() -> Result<()> {
     let replica = all.iter().find(|member| member.follows.as_ref() == Some(&shard.id)).context("it has no replica")?;
     let (mut primary, mut replica) = (region.place(&shard.addr), region.place(&replica.addr));
     fill(&region.nodes[primary], shard)?;
-    let probe = key_of(region, shard, "probe")?;
+    let probe = key_of(shard, "probe")?;
     let load = Load::start(&region.addresses(), "load", 2, 50, Promise::Replicated);
     let (mut failovers, mut copies) = (Vec::new(), Vec::new());
     for _ in 0..kills {

@@ -3,8 +3,9 @@
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, ensure};
+use node_protocol::slot::Slot;
 
-use crate::{Node, Region, node::run, until};
+use crate::{Node, Region, until};
 
 /// A node of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,17 +102,10 @@ pub fn until_feeds(primary: &Node, replica: &Node) -> Result<()> {
 /// Finds a key in a slot that this member owns.
 ///
 /// # Errors
-/// If the node does not say which slot a key has, or the member owns no slot.
-pub fn key_of(node: &Node, member: &ListedNode, prefix: &str) -> Result<String> {
-    let mut connection = node.connect()?;
-    for index in 0.. {
-        let key = format!("{prefix}:{index}");
-        if member.owns(run(&mut connection, &["CLUSTER", "KEYSLOT", &key])?) {
-            return Ok(key);
-        }
-        ensure!(index < SLOTS, "{member:?} owns no slot");
-    }
-    unreachable!("keys do not run out")
+/// If the member owns no slot.
+pub fn key_of(member: &ListedNode, prefix: &str) -> Result<String> {
+    let mut keys = (0..SLOTS).map(|index| format!("{prefix}:{index}"));
+    keys.find(|key| member.owns(Slot::of(key.as_bytes()).number())).with_context(|| format!("{member:?} owns no slot"))
 }
 
 /// More than enough keys to find one in the slots of a given primary.

@@ -18,7 +18,7 @@ fn proxy_answers_a_hot_key_from_a_copy_that_writes_and_failovers_end() {
         let owner =
             members.iter().find(|member| member.is_primary && member.addr != region.addr).context("no owner")?;
         let heir = members.iter().find(|member| member.follows.as_ref() == Some(&owner.id)).context("no replica")?;
-        let (key, mut proxy) = (&key_of(region, owner, "hot")?, lab.connect_to_proxy(region)?);
+        let (key, mut proxy) = (&key_of(owner, "hot")?, lab.connect_to_proxy(region)?);
         let [owner, heir] = [owner, heir].map(|member| &region.nodes[region.place(&member.addr)]);
         let until_copied = |proxy: &mut Connection, value: u32| {
             until("the proxy answers by itself", || {

@@ -65,7 +65,7 @@ fn check_as_primary(lab: &Lab, place: usize, former: &str, is_off: bool) -> Resu
     let region = &lab.regions[0];
     let (node, former) = (&region.nodes[place], &region.nodes[region.place(former)]);
     fail_over(lab, region, node)?;
-    let key = key_of(region, &members(region)?[index_of(region, node)?], "clock")?;
+    let key = key_of(&members(region)?[index_of(region, node)?], "clock")?;
     let answer = until("the new primary has a lease", || {
         let answer = node.run::<()>(&["SET", &key, "v"]);
         let text = answer.as_ref().err().map(|error| format!("{error:#}"));

@@ -50,7 +50,7 @@ fn writes_acknowledged_by_wait_survive_a_killed_primary() {
             let load =
                 Load::start(&region.addresses(), &format!("kill{turn}"), WRITERS, KEYS_EACH, Promise::Replicated);
             load.until_promised(PROMISED)?;
-            let probe = key_of(&region.nodes[heir.place], &victim.member, "probe")?;
+            let probe = key_of(&victim.member, "probe")?;
             let killed = Instant::now();
             region.nodes[victim.place].kill()?;
             until_accepted(&region.nodes[heir.place], &probe)?;
@@ -146,7 +146,7 @@ fn writes_that_only_the_former_primary_had_return_without_overwriting_newer_ones
     with_lab(CLUSTER, |lab| {
         let region = &lab.regions[0];
         let (victim, heir) = shard(region, 0)?;
-        let tag = key_of(region, &victim.member, "tag")?;
+        let tag = key_of(&victim.member, "tag")?;
         let keys: Vec<_> = (0..UNSHIPPED).map(|index| format!("{{{tag}}}:{index}")).collect();
         let primary = &region.nodes[victim.place];
         until_feeds(primary, &region.nodes[heir.place])?;
@@ -229,7 +229,7 @@ impl LostWrites {
         let (victim, heir) = shard(region, turn % 2)?;
         let load = Load::start(&region.addresses(), &format!("{name}{turn}"), WRITERS, KEYS_EACH, Promise::Replicated);
         load.until_promised(PROMISED)?;
-        let [probe, late] = ["probe", "late"].map(|name| key_of(region, &victim.member, name));
+        let [probe, late] = ["probe", "late"].map(|name| key_of(&victim.member, name));
         let (probe, late) = (probe?, late?);
         let mut client = TcpStream::connect(&victim.member.addr)?;
         // The PING makes sure that the primary has accepted the connection.

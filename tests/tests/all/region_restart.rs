@@ -82,7 +82,7 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>, keeps_roles: bool) {
             })?;
         }
         for former in before.iter().filter(|member| member.is_primary) {
-            let (key, mut client) = (key_of(region, former, "key")?, Client::new(region.addresses()));
+            let (key, mut client) = (key_of(former, "key")?, Client::new(region.addresses()));
             until(&format!("the shard of {} accepts writes", former.addr), || {
                 client.run::<()>(&key, redis::cmd("SET").arg(&key).arg("again"))?;
                 ensure!(!keeps_roles || client.last_node() == former.addr, "{} accepted it", client.last_node());

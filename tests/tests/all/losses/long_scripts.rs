@@ -94,7 +94,7 @@ fn slot_moves_with_all_of_a_script_that_ran_meanwhile() {
         let (region, members) = (&lab.regions[0], members(&lab.regions[0])?);
         let giver = &region.nodes[2];
         let member = members.iter().find(|member| member.addr == giver.addr).context("no such member")?;
-        let tag = key_of(region, member, "tag")?;
+        let tag = key_of(member, "tag")?;
         let mut script = Script::begin(region, giver, &tag)?;
         thread::scope(|scope| {
             let removal = scope.spawn(|| operate(lab, &region.nodes[0].name, &["remove-node", &member.id, "--yes"]));

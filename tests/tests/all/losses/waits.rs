@@ -29,7 +29,7 @@ fn waits_say_no_until_the_new_owner_has_sent_the_moved_slots() {
         let of_earlier_version = before.split(',').next().context("no token")?.to_owned();
         rebalance(lab, us, "0=50")?;
         let kept = members(giver)?.into_iter().find(|member| member.addr == giver.addr).context("no member")?;
-        let marker = key_of(giver, &kept, "marker")?;
+        let marker = key_of(&kept, "marker")?;
         giver.run::<()>(&["SET", &marker, "1"])?;
         let tokens = [before, of_earlier_version, giver.run(&["REGION", "TOKEN"])?];
         let frozen = Frozen::freeze(taker.pid)?;

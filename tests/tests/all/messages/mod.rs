@@ -147,7 +147,7 @@ fn message_of_a_proxy_port_waits_for_a_slow_shard_and_not_for_a_region_that_is_c
         unreached.until_reached(&mut publisher, "PUBLISH other")?;
         lab.wan.change(&here.name, &cut.name, &serde_json::json!({ "state": "blackhole" }))?;
         let other = members(here)?.into_iter().find(|member| member.addr != here.addr).context("only one shard")?;
-        let key = key_of(here, &other, "large")?;
+        let key = key_of(&other, "large")?;
         // The other shard takes a while to send this.
         publisher.ask(&format!("SETRANGE {key} {} x", 8 << 20))?;
         publisher.ask("PUBLISH news written")?;

@@ -219,7 +219,7 @@ impl Application {
 /// Checks that a client of each primary is told when another region changes a key that it has read.
 fn track(here: &Region, there: &Region) -> Result<()> {
     for primary in members(there)?.iter().filter(|member| member.is_primary) {
-        let key = key_of(there, primary, "tracked")?;
+        let key = key_of(primary, "tracked")?;
         let mut stream = TcpStream::connect(&primary.addr)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         write!(stream, "HELLO 3\r\nCLIENT TRACKING ON\r\nGET {key}\r\nPING\r\n")?;

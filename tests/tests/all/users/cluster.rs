@@ -89,7 +89,7 @@ fn released_node_runs_no_script_of_a_restricted_user_and_gets_the_users_when_it_
         let region = &mut lab.regions[0];
         let far =
             members(region)?.into_iter().find(|member| member.addr != region.addr).context("there is one node")?;
-        let (key, file) = (key_of(region, &far, "key")?, lab.dir.path().join(format!("{}.toml", region.nodes[0].name)));
+        let (key, file) = (key_of(&far, "key")?, lab.dir.path().join(format!("{}.toml", region.nodes[0].name)));
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
         config["cluster"].as_table_mut().context("no cluster")?.insert("proxy".to_owned(), proxy.as_str().into());
         fs::write(&file, toml::to_string(&config)?)?;
@@ -111,7 +111,7 @@ fn released_node_runs_no_script_of_a_restricted_user_and_gets_the_users_when_it_
 fn proxy_and_far_key(lab: &Lab) -> Result<(String, String)> {
     let region = &lab.regions[0];
     let other = members(region)?.into_iter().find(|member| member.addr != region.addr);
-    Ok((lab.proxy_of(region)?, key_of(region, &other.context("there is one node")?, "key")?))
+    Ok((lab.proxy_of(region)?, key_of(&other.context("there is one node")?, "key")?))
 }
 
 /// Waits until a new connection to each node gets this reply.
