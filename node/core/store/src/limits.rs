@@ -295,7 +295,8 @@ pub(crate) const ABSENCE_UNFOLDED_MAX: Duration = Duration::from_secs(600);
 /// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
 pub const CELLS_PER_SHARE: usize = 8;
 
-/// The shares that the primaries of a region begin in one tally. Policy: the next primary takes over the oldest.
+/// The shares that the primaries of a region begin in one tally. Policy: the next primary takes over the oldest, unless
+/// a former one may have done so unseen.
 pub const SHARES_PER_REGION: usize = 3;
 
 /// The most shares of a tally: enough for all regions. One that keeps starting empty can begin more. Policy: the sum is

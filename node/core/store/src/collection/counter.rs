@@ -5,6 +5,7 @@
 //! declines. Builds with debug assertions compare the two.
 
 use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
 
 use super::{
     Collection, Content, Edit, Facts, Head, Merged, Shape, Sharing, Stored,
@@ -13,7 +14,7 @@ use super::{
     put_small,
     tally::Tally,
 };
-use crate::{limits::PACKED_BYTES_MAX, types::sum::Amount};
+use crate::{knowledge::Knowledge, limits::PACKED_BYTES_MAX, types::sum::Amount};
 
 /// A complete counter that lies in its entry.
 pub(crate) struct Counter<'a> {
@@ -48,9 +49,11 @@ impl<'a> Counter<'a> {
         &mut self,
         amount: &[u8],
         times @ (stamp, now, settled): (Stamp, Time, Time),
+        (here, slot): (&Knowledge, Slot),
         out: &mut Vec<u8>,
     ) -> Option<Amount> {
-        let written = Tally::count(Some(&self.member), Shape::Counter, amount, (stamp, now), [settled, Time::ZERO])?;
+        let (held, awaits_only) = (Some(&self.member), |writer| here.awaits_only(slot, writer));
+        let written = Tally::count(held, Shape::Counter, amount, (stamp, now), [settled, Time::ZERO], awaits_only)?;
         let member = written.member(b"");
         let sum = member.value?;
         self.head.note_write(stamp);
@@ -58,7 +61,8 @@ impl<'a> Counter<'a> {
         put_small(out, FRONT, self.head, self.head.greatest());
         leaf::append_alone(out, &member);
         debug_assert!(self.is_result(member, |general| {
-            let mut edit = Edit::new(general, Shape::Counter, times, Sharing::Regions, true).fetching(true);
+            let edit = Edit::new(general, Shape::Counter, times, Sharing::Regions, true);
+            let mut edit = edit.fetching(true).in_slot(here, slot, b"");
             edit.add(b"", amount, sum);
             edit.finish()
         }));

@@ -124,7 +124,7 @@ impl<'e> Edit<'e> {
         Self { reading, ..self }
     }
 
-    /// Sets what the node has forgotten in the slot of the key.
+    /// Sets what the node has seen and forgotten in the slot of the key.
     pub(crate) const fn in_slot(self, knowledge: &'e Knowledge, slot: Slot, key: &'e [u8]) -> Self {
         Self { known: Some((knowledge, slot, key)), ..self }
     }
@@ -294,7 +294,8 @@ impl<'e> Edit<'e> {
         let (held, found) = if self.sharing == Sharing::Regions { members.find(name) } else { (None, None) };
         let counted = || {
             let times = [self.settled, if head.is_lacking() { head.missing() } else { head.dropped }];
-            Tally::count(held.as_ref(), self.shape, amount, (self.stamp, self.now), times)
+            let awaits_only = |writer| self.known.is_none_or(|(here, slot, _)| here.awaits_only(slot, writer));
+            Tally::count(held.as_ref(), self.shape, amount, (self.stamp, self.now), times, awaits_only)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
         let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());

@@ -301,7 +301,7 @@ fn states_of_a_field() -> impl Strategy<Value = Vec<Bytes>> {
                 0 => (None, stamp, Vec::new()),
                 1 => (Some(text), stamp, Ending::of_write(expiry.filter(|_| other > 0)).to_vec()),
                 2 | 3 => {
-                    tally.add(Shape::Hash, &text, stamp, [Time::ZERO, Time::ZERO]).unwrap();
+                    tally.add(Shape::Hash, &text, stamp, [Time::ZERO, Time::ZERO], |_| true).unwrap();
                     bytes_of(&tally)
                 }
                 4..7 if tally.terms().next().is_some() => {

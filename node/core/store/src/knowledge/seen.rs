@@ -97,6 +97,15 @@ impl Knowledge {
         former.any(|other| self.seen.at(slot, other).unix_ms() == time.unix_ms())
     }
 
+    /// Returns whether `writer` is the only former primary of a slot whose last writes may still come.
+    #[cold]
+    pub(crate) fn awaits_only(&self, slot: Slot, writer: Origin) -> bool {
+        let (seen, frontier) = (self.seen.of(slot), self.settings.frontier());
+        let is_former = |it: Origin| it.region() == writer.region() && it != self.origin() && it != writer;
+        let is_awaited = |time| time > seen.base() && time >= frontier.min(seen.at(writer));
+        frontier >= self.birth() || !seen.iter().any(|(origin, time)| is_former(origin) && is_awaited(time))
+    }
+
     /// Returns all that a slot is known to have seen, of each origin and of each region.
     pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
         let (listed, own) = (self.seen.of(slot), self.origin());

@@ -88,13 +88,11 @@ impl Stripe {
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
         let mut edit = Edit::new(&mut open.collection, shape, times, sharing, is_served)
             .born_at(self.knowledge.birth())
+            .in_slot(&self.knowledge, at.slot, key)
             .fetching(fetches);
         if shape == Shape::Stream {
             let follows = stamp.time.unix_ms() > now.unix_ms() && self.knowledge.has_predecessor_at(at.slot, stamp);
             edit = edit.after(self.reads.streams.get(&at)).following(follows);
-        }
-        if shape == Shape::Hash {
-            edit = edit.in_slot(&self.knowledge, at.slot, key);
         }
         if !is_served && !self.settings.has_known_peers() {
             edit = edit.unlinked(self.settings.takes_remainders(now));

@@ -29,7 +29,8 @@ impl Stripe {
         let newest = counter.map(|_| held.newest())?;
         let times = (self.issue(at.slot, newest, now), now, self.settled_for(at.slot, Shape::Counter));
         let (mut value, mut head) = (self.take_buffer(), Head::EMPTY);
-        let sum = self.counter(at, handle, &mut head).and_then(|mut counter| counter.add(amount, times, &mut value));
+        let counter = self.counter(at, handle, &mut head);
+        let sum = counter.and_then(|mut counter| counter.add(amount, times, (&self.knowledge, at.slot), &mut value));
         let stored = sum.map(|sum| {
             self.note_client_write(at, key, times.0);
             self.store_counter((at, handle), key, &value, &head, now).map(|()| sum)

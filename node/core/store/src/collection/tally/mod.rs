@@ -20,7 +20,7 @@ mod short;
 
 use std::iter;
 
-use clock::{Stamp, Time};
+use clock::{Origin, Stamp, Time};
 use node_protocol::number::parse_i64;
 
 use super::{
@@ -332,11 +332,12 @@ impl<'a> Tally<'a> {
         amount: &[u8],
         (stamp, now): (Stamp, Time),
         times: [Time; 2],
+        awaits_only: impl Fn(Origin) -> bool,
     ) -> Option<Written> {
         let general = || {
             let mut tally = Self::of(member.copied());
             tally.end_expired(now, stamp);
-            tally.add(shape, amount, stamp, times)?;
+            tally.add(shape, amount, stamp, times, &awaits_only)?;
             tally.write(shape)
         };
         let whole = member.filter(|_| shape != Shape::SortedSet).zip(parse_i64(amount));
@@ -354,6 +355,7 @@ impl<'a> Tally<'a> {
         amount: &[u8],
         stamp: Stamp,
         [settled, dropped]: [Time; 2],
+        awaits_only: impl Fn(Origin) -> bool,
     ) -> Option<()> {
         if self.reset() == Some(stamp) {
             return None;
@@ -363,7 +365,7 @@ impl<'a> Tally<'a> {
             // only dropped here, it still counts in other regions.
             self.ending = Some(Ending { life: stamp, stamp, expiry: None, has_lapsed: false });
         }
-        self.share_of(stamp, dropped)?.add(shape, amount, stamp, settled)?;
+        self.share_of(stamp, dropped, awaits_only)?.add(shape, amount, stamp, settled)?;
         if let Some(ending) = self.ending.as_mut().filter(|ending| ending.end().is_some_and(|end| end < stamp)) {
             // Stamps are ahead of the clock. The expiry has to end this increment all the same.
             ending.stamp = stamp;
@@ -379,7 +381,7 @@ impl<'a> Tally<'a> {
             _ => {}
         }
         self.shares.iter_mut().for_each(Share::take);
-        self.share_of(stamp, dropped)?.empty(stamp);
+        self.share_of(stamp, dropped, |_| false)?.empty(stamp);
         Some(self)
     }
 
@@ -424,13 +426,24 @@ impl<'a> Tally<'a> {
     ///
     /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.
     /// It begins a share, or takes over the one of its region that has rested longest.
-    fn share_of(&mut self, stamp: Stamp, dropped: Time) -> Option<&mut Share<'a>> {
+    ///
+    /// A write stays: a primary takes over a share, sends it to another region and fails. Its successor would take over
+    /// the same share, and replace that state. So none is taken over unless this node `awaits_only` the latest writer.
+    fn share_of(
+        &mut self,
+        stamp: Stamp,
+        dropped: Time,
+        awaits_only: impl Fn(Origin) -> bool,
+    ) -> Option<&mut Share<'a>> {
         let is_known =
             |share: &&Share<'_>| share.last.origin.region() == stamp.origin.region() && share.first.time > dropped;
         let of_region = || self.shares.iter().filter(is_known);
         let own = of_region().find(|share| share.last.origin == stamp.origin);
-        let resting =
-            || of_region().min_by_key(|share| share.last).filter(|_| of_region().count() >= SHARES_PER_REGION);
+        let resting = || {
+            let latest = of_region().map(|share| share.last).max()?;
+            let takes_over = of_region().count() >= SHARES_PER_REGION && awaits_only(latest.origin);
+            of_region().min_by_key(|share| share.last).filter(|_| takes_over)
+        };
         let first = own.or_else(resting).map_or(stamp, |share| share.first);
         match self.find(first) {
             Ok(index) => self.shares.get_mut(index),

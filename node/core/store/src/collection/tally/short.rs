@@ -101,7 +101,7 @@ mod tests {
                 if is_late && rare == 1 {
                     tally = tally.take(stamp, Time::ZERO).unwrap();
                 } else {
-                    tally.add(Shape::Hash, amount.to_string().as_bytes(), stamp, times).unwrap();
+                    tally.add(Shape::Hash, amount.to_string().as_bytes(), stamp, times, |_| true).unwrap();
                     if let Some(short) = Tally::add_whole(&member, amount, stamp, times) {
                         prop_assert_eq!(Some(short), tally.write(Shape::Hash));
                         shorts += 1;

@@ -110,3 +110,29 @@ fn successor_that_has_forgotten_another_member_takes_the_last_writes_of_its_pred
     let ms = settle_and_ask(&[heir, eu], 40);
     assert_eq!([heir, eu].map(|store| members(store, ms)), [["a", "c"]; 2]);
 }
+
+#[test]
+fn counter_keeps_all_increments_and_begins_few_shares_through_many_failovers() {
+    let (mut primary, eu, mut sizes) = (node(1, 2, 100), &node(2, 2, 100), Vec::new());
+    for incarnation in 1..=20 {
+        let (ms, heir) = (10_000 * u64::from(incarnation), replica_among(&primary, 2));
+        Link::new(&primary, &heir, ms).flow(ms);
+        run(&primary, "INCR {t}n", ms + 1);
+        send_all(&primary, eu, ms + 2);
+        assert_eq!(run(eu, "GET {t}n", ms + 2), [incarnation.to_string()]);
+        sizes.push(eu.settings().used_bytes());
+        // The fifth increment reaches only the other region, which is then not heard for three failovers.
+        if !(5..8).contains(&incarnation) {
+            settle(&[&primary, eu], ms + 3);
+        }
+        if incarnation != 5 {
+            Link::new(&primary, &heir, ms + 10).flow(ms + 10);
+            heir.settings().set_frontier(primary.settings().frontier());
+        }
+        heir.begin_incarnation(origin(1, incarnation), at_ms(ms + 50).wall, at_ms(ms + 50).wall);
+        eu.update_matrix(|matrix| matrix.announce(heir.origin(), at_ms(ms + 50).wall, &Claim::all()));
+        primary = heir;
+    }
+    // The head names each of five further writers. A share for each would take over twice as much.
+    assert!(sizes[19] - sizes[14] <= 5 * 12, "{sizes:?}");
+}

@@ -10,11 +10,9 @@
 //! - All regions that serve a key serve the same value, with the same expiry.
 //! - If nothing was lost, dropped or discarded early, every region serves it.
 
-use std::collections::BTreeSet;
-
 use clock::{Stamp, Time};
 use node_protocol::{number::parse_i64, slot::Slot};
-use node_store::{Edit, Expiry, Shape, Store, limits::SHARES_PER_REGION};
+use node_store::{Edit, Expiry, Shape, Store};
 use rand::RngExt;
 
 use super::{KEYS, Summary, World};
@@ -131,7 +129,7 @@ impl World {
             let kept = writes.clone().filter(|it| write.is_on_miss && !is_pristine && it.what == What::Add);
             let kept = kept.filter(|it| it.stamp.origin == write.stamp.origin && it.stamp < write.stamp);
             let before = write.before | kept.last().map_or(0, |it| it.bit);
-            let is_taken = write.what == What::Add && (before & !value != 0 || self.may_be_taken_over(write));
+            let is_taken = write.what == What::Add && before & !value != 0;
             // The time of a removal that was forgotten early is unknown.
             let is_traced = |it: &Write| it.what == What::Reset && (it.bit == 0 || self.may_be_unsent(it.stamp));
             let is_in_doubt =
@@ -147,13 +145,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    /// Returns whether a later primary that has lost a write may have continued its share.
-    fn may_be_taken_over(&self, write: &Write) -> bool {
-        let region = write.stamp.origin.region();
-        let adds = self.writes_of(write.key).filter(|it| it.what == What::Add && it.stamp.origin.region() == region);
-        adds.map(|add| add.stamp.origin).collect::<BTreeSet<_>>().len() > SHARES_PER_REGION
     }
 
     pub(super) fn check_sums_at_rest(&self) -> Result<Summary, String> {
