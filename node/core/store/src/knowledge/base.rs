@@ -96,7 +96,7 @@ impl Knowledge {
     fn fold(&mut self, origin: Origin) {
         if let Some(times) = self.heard.unlist(origin) {
             self.heard.join_column(self.rest(), &times);
-            if self.members() & bit(origin.region()) == 0 {
+            if (self.members() | self.closed) & bit(origin.region()) == 0 {
                 self.absent.join_column(all_of(origin.region()), &times);
             }
         }

@@ -69,6 +69,8 @@ pub(crate) struct Knowledge {
     welcomed: u64,
     /// How far each slot has had the regions that were no members: see [`Known`](crate::progress::Known).
     absent: SeenTable,
+    /// The removed regions whose further writes do not count there, with one bit for each id.
+    closed: u64,
     coverage: Coverage,
     floors: Box<[FloorParts]>,
     /// Whether any of them ever had an early part. Each piece that is sent asks for that, and they are seldom cached.
@@ -94,6 +96,7 @@ impl Knowledge {
             welcomes_until: None,
             welcomed: 0,
             absent: SeenTable::new(slots.clone()),
+            closed: 0,
             coverage: Coverage::new(&slots),
             floors: vec![FloorParts::NONE; slots.count()].into(),
             was_early: false,

@@ -93,6 +93,24 @@ impl Knowledge {
         }
     }
 
+    /// Notes how far all slots have had the removed ones of some `regions`, before more of their writes are passed on.
+    ///
+    /// A write stays: a peer adds a removed region again first, and sends single writes of it in whole copies. If those
+    /// counted as had, the region's earlier members would pass for removed here.
+    #[inline]
+    pub(crate) fn close_absences(&mut self, regions: u64) {
+        let absent = regions & self.settings.former_peers() & !self.members();
+        if absent & !self.closed != 0 {
+            self.slots.clone().iter().for_each(|slot| self.note_absent(slot));
+            self.closed |= absent;
+        }
+    }
+
+    /// Lets the writes of the regions that have returned count again.
+    pub(crate) fn reopen_members(&mut self) {
+        self.closed &= !self.members();
+    }
+
     /// Takes over how far another node has had the absent regions in a slot. A region that only the other node does not
     /// know yet may still be sending, so that counts only for a node that `is_copy`.
     pub(crate) fn inherit_absent(&mut self, slot: Slot, known: &Known, is_copy: bool) {
@@ -162,11 +180,13 @@ impl Knowledge {
 
     /// Returns how far a slot has had each origin of the regions that are no members. The base says nothing of them.
     ///
-    /// What has come after the last watermark counts too, unless it [has gaps](Self::has_gaps).
+    /// What has come after the last watermark counts too, unless it [has gaps](Self::has_gaps) or has only been
+    /// [passed on](Self::close_absences).
     fn of_others(&self, slot: Slot) -> impl Iterator<Item = (RegionId, Time)> {
         let members = self.members();
         [&self.seen, &self.heard].into_iter().zip([true, false]).flat_map(move |(table, has_base)| {
-            let counts = move |region| members & bit(region) == 0 && (has_base || !self.has_gaps(slot, region));
+            let is_in_order = move |region| self.closed & bit(region) == 0 && !self.has_gaps(slot, region);
+            let counts = move |region| members & bit(region) == 0 && (has_base || is_in_order(region));
             let others = table.origins().filter(move |origin| counts(origin.region()));
             let is_own = move |time: Time| time > if has_base { table.at(slot, self.rest()) } else { Time::ZERO };
             others.map(move |origin| (origin.region(), table.at(slot, origin))).filter(move |(_, time)| is_own(*time))

@@ -66,8 +66,8 @@ pub(crate) struct SlotTable {
     pub(crate) others: u32,
     /// The other databases that had values here since there last were none, with one bit for each.
     pub(crate) databases: u16,
-    /// Whether a record was dropped here for memory, and other nodes may still hold it, since consumers that follow
-    /// this node in everything were last told to fetch the slot whole.
+    /// Whether a record was dropped here for memory or with its slot, and other nodes may still hold it, since consumers
+    /// that follow this node in everything were last told to fetch the slot whole.
     pub(crate) has_early_drops: bool,
 }
 

@@ -522,6 +522,7 @@ impl Store {
                 stripe.knowledge.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
                 stripe.knowledge.note_unsent(self.settings.frontier());
                 stripe.knowledge.fold_forgotten(exchanged);
+                stripe.knowledge.reopen_members();
             }
             let latest = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
             self.settings.has_new_speakers.store(latest.changes() != matrix.changes(), Relaxed);

@@ -83,6 +83,9 @@ impl Stripe {
         now: Time,
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
+        if sender.region.is_some() {
+            self.knowledge.close_absences(u64::MAX);
+        }
         if sender.source == Source::Original && content.head.is_lacking() {
             // The primary has dropped what had expired. This piece may bring another expiry, or none.
             _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));

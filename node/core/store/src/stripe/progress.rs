@@ -63,9 +63,10 @@ impl Stripe {
     }
 
     /// Drops a slot with everything that is known about it, as if it had never been here: it has moved to another
-    /// shard, or is about to arrive again. Nothing is stamped and nothing is logged; replicas of this stripe learn of
-    /// it from the map.
+    /// shard, or is about to arrive again. Nothing is stamped and nothing is logged. Replicas of this stripe learn of
+    /// a move from the map, and copy a slot that has arrived again whole.
     pub fn clear_slot(&mut self, slot: Slot) {
+        let had_entries = self.table(slot).handles().next().is_some();
         self.remove_all(slot);
         self.flushes.clear(slot);
         self.clear_lacks(slot);
@@ -74,6 +75,7 @@ impl Stripe {
         self.fills.tokens.void_slot(slot);
         let table = self.table_mut(slot);
         table.floor = Stamp::ZERO;
+        table.has_early_drops |= had_entries;
         (table.newest, table.flushed, table.fills_dropped) = (Time::ZERO, Time::ZERO, Time::ZERO);
         self.publish();
     }

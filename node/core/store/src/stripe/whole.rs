@@ -15,6 +15,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
+    mem,
     time::Duration,
 };
 
@@ -166,6 +167,8 @@ impl Stripe {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
         if source == Source::Original {
+            // Agreement: a move starts again, and brings a value of which the replicas have kept the marker.
+            has_changed |= mem::take(&mut self.table_mut(slot).has_early_drops);
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
             }

@@ -127,7 +127,8 @@ impl Collection {
         let is_known = sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it));
         let is_echo = is_known && sent.named <= before.named && !takes_floor;
         // Such writes have ended only members that are in doubt anyway.
-        let is_for_good = piece.ends_only_seen && facts.own_region_if_only_peer().is_some();
+        let is_settled = || piece.ends_only_seen || facts.sender.told.is_some_and(|told| told.is_settled(facts.key));
+        let is_for_good = facts.own_region_if_only_peer().is_some() && is_settled();
         // A write stays: an eviction that keeps all members still hides them, by a `lost` right after `cleared`.
         let is_nominal = lost <= head.cleared.time.next();
         if is_served && (is_echo || is_for_good || is_nominal) && !facts.is_copy() {

@@ -28,7 +28,7 @@ use crate::{
     memory::HeapFull,
     node::Store,
     progress::{Seen, Told},
-    records::{Address, Outcome, Record, State},
+    records::{Address, Outcome, Record, State, bit},
     stripe::{Glance, Kept, Restamping, Stripe, Whole, WholeEnd},
 };
 
@@ -329,7 +329,12 @@ impl Intake {
             FeedItem::SlotForgotten { slot, forgotten } => {
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
-            FeedItem::SlotTraces { slot, bytes } => _ = self.scanning.insert(*slot, Told::read(bytes)),
+            FeedItem::SlotTraces { slot, bytes } => {
+                let told = Told::read(bytes);
+                let absent = told.iter().flat_map(|told| told.known.absent());
+                stripe.knowledge.close_absences(absent.fold(0, |regions, (region, _)| regions | bit(region)));
+                self.scanning.insert(*slot, told);
+            }
             FeedItem::SlotEnd { slot, floor, seen } => {
                 let (whole, told) = (self.whole.remove(slot).unwrap_or_default(), self.scanning.remove(slot).flatten());
                 if let Some(floor) = *floor {

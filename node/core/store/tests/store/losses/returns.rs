@@ -3,7 +3,7 @@
 use clock::Incarnation;
 use node_store::{EvictionPolicy, FeedItem, Store};
 
-use super::{Link, evict, forget_early, members, node, replica_of, run, settle, settle_and_ask, tend};
+use super::{Link, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, parcel::Parcel, region};
 
 /// Returns three regions that all have what these commands have written.
@@ -428,4 +428,25 @@ fn set_is_not_hidden_for_a_removed_member_that_only_the_watermark_of_a_later_pri
     welcome(regions);
     Link::new(asia, us, 70).flow(70);
     assert_eq!(members(us, 70), ["a", "c"]);
+}
+
+#[test]
+fn members_stay_although_one_region_adds_their_writer_again_before_the_other() {
+    let regions @ [us, eu, asia] = &regions(&["SADD {t}k a removed"]);
+    remove(regions);
+    run(asia, "SADD {t}k job", 10);
+    run(asia, "INCR {t}n", 12);
+    run(us, "SREM {t}k removed", 20);
+    settle(&[us, eu], 50);
+    let mut passing_on = Link::new(eu, us, 55);
+    passing_on.flow(55);
+    eu.update_matrix(|matrix| matrix.set_member(region(3), true));
+    Link::new(asia, eu, 60).flow(60);
+    run(eu, "INCR {t}n", 70);
+    passing_on.flow(71);
+    send_all(us, eu, 80);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    let ms = settle_and_ask(&regions.each_ref(), 90);
+    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "job"]; 3]);
+    assert_eq!(everywhere(regions, "GET {t}n", ms), ["2"]);
 }

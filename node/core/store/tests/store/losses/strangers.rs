@@ -4,7 +4,7 @@ use clock::Stamp;
 use node_protocol::slot::{SlotRange, SlotSet};
 use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Record, Scope, Seen, State, Store, Vocabulary};
 
-use super::{Link, evict, members, node, read, replica_of, run, settle, settle_and_ask, tend};
+use super::{Link, evict, forget_early, members, node, read, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, delete, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -171,4 +171,25 @@ fn node_without_peers_keeps_nothing_of_a_remainder_that_runs_empty() {
     }
     (5..8).for_each(|ms| tend(&us, ms));
     assert_eq!(us.census(), node(1, 1, 100).census());
+}
+
+#[test]
+fn increment_stays_although_a_newcomer_has_evicted_and_forgotten_other_keys() {
+    for count in [2, 3] {
+        let (us, others) = (node(1, 1, 100), (2..=count).map(|id| node(id, count, 100)).collect::<Vec<_>>());
+        us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+        run(&others[0], "INCR {t}n", 1);
+        run(&us, "SADD {t}evicted a", 2);
+        evict(&us, "{t}evicted", 3);
+        (4..7).for_each(|ms| tend(&us, ms));
+        settle(&others.iter().collect::<Vec<_>>(), 7);
+        (2..=count).for_each(|id| us.update_matrix(|matrix| matrix.set_member(region(id), true)));
+        run(&us, "INCR {t}n", 10);
+        run(&us, "DEL {t}deleted", 11);
+        forget_early(&us, 12);
+        Link::new(&others[0], &us, 13).flow(13);
+        let all: Vec<_> = [&us].into_iter().chain(&others).collect();
+        let ms = settle_and_ask(&all, 20);
+        all.iter().for_each(|store| assert_eq!(run(store, "GET {t}n", ms), ["2"], "{count} regions"));
+    }
 }
