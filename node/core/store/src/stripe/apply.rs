@@ -108,6 +108,7 @@ impl Stripe {
         match outcome {
             Outcome::Applied => {
                 let is_regained = !self.knowledge.is_news(at.slot, record.stamp)
+                    || record.stamp.origin == self.origin()
                     || self.knowledge.is_under_former_base(record.stamp)
                     || self.lacks.contains(at.slot, record.key);
                 self.install(at, found, record, now)?;
