@@ -21,7 +21,7 @@ use crate::{
     memory::Entry,
     node::Store,
     progress::{Forgotten, Seen, SeenTable, all_of},
-    records::{bit, regions_in},
+    records::{bit, regions_in, regions_of},
     stripe::Stripe,
 };
 
@@ -189,8 +189,4 @@ impl Feed {
 fn latest_of(seen: &Seen, region: RegionId) -> Time {
     let times = seen.iter().filter(|&(of, time)| of.region() == region && time < Time::MAX);
     times.map(|(_, time)| time).fold(seen.base(), Time::max)
-}
-
-fn regions_of(origins: impl Iterator<Item = Origin>) -> u64 {
-    origins.fold(0, |regions, origin| regions | bit(origin.region()))
 }

@@ -6,7 +6,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use super::Knowledge;
 use crate::{
     progress::{Matrix, Seen, SeenTable, all_of},
-    records::bit,
+    records::regions_of,
 };
 
 impl Knowledge {
@@ -32,7 +32,7 @@ impl Knowledge {
             return u64::MAX;
         }
         let later = self.seen.origins().chain(self.heard.origins()).filter(|origin| latest(*origin) >= time);
-        later.chain([self.origin()]).fold(0, |regions, origin| regions | bit(origin.region()))
+        regions_of(later.chain([self.origin()]))
     }
 
     /// Notes that a slot accounts for writes up to a time that it has not installed: it has refused them, has stamped them

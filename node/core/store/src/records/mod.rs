@@ -9,7 +9,7 @@ mod record;
 mod regions;
 mod sabotage;
 
-pub(super) use self::regions::{bit, regions_in};
+pub(super) use self::regions::{bit, regions_in, regions_of};
 pub use self::{
     address::{Address, KeyHash},
     conflicts::{Clash, Conflict, Ledger},

@@ -27,7 +27,7 @@ use crate::{
     knowledge::Source,
     memory::{Entry, Handle, Item},
     progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, Kind, Part, Reach, Sabotage, bit},
+    records::{Address, Kind, Part, Reach, Sabotage, regions_of},
 };
 
 /// The keys that a source has sent.
@@ -234,7 +234,7 @@ impl Stripe {
         if is_copy && !told.traces.is_empty() {
             self.settings.note_copied_traces();
         }
-        let missed = seen.iter().filter(|it| has_missed(*it)).fold(0, |regions, (of, _)| regions | bit(of.region()));
+        let missed = regions_of(seen.iter().filter(|it| has_missed(*it)).map(|(origin, _)| origin));
         let is_needed = is_copy || missed != 0;
         if is_needed && self.knowledge.inherit_traces(slot, told, is_copy, missed) && !is_copy {
             self.log_reset(slot);

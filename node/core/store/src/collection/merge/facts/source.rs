@@ -7,7 +7,7 @@ use crate::{
     collection::head::Head,
     knowledge::Source,
     progress::{Seen, Trace, all_of, is_real},
-    records::bit,
+    records::{bit, regions_of},
 };
 
 impl Facts<'_> {
@@ -200,10 +200,6 @@ fn is_covered_by_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
 /// Returns the latest write of each origin, as far as a floor reaches.
 fn writes_until(head: &Head, floor: Stamp) -> impl Iterator<Item = Stamp> {
     head.latest.iter().map(move |write| Stamp { time: write.time.min(floor.time), ..write })
-}
-
-fn regions_of(origins: impl Iterator<Item = Origin>) -> u64 {
-    origins.fold(0, |regions, origin| regions | bit(origin.region()))
 }
 
 fn are_siblings(other: Origin, origin: Origin) -> bool {
