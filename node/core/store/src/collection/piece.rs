@@ -76,7 +76,7 @@ impl<'a> Piece<'a> {
 
     /// Returns whether the sender has no whole copy, although one is due.
     pub(crate) fn is_unsure(&self) -> bool {
-        self.content().is_some_and(|content| content.extent == Extent::Unsure)
+        self.content().is_some_and(|content| content.is_unsure())
     }
 
     /// Returns whether the piece has reached the size at which a sender begins another.
@@ -231,6 +231,11 @@ impl<'a> Content<'a> {
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
     pub(crate) const fn can_vouch(&self) -> bool {
         !matches!(self.extent, Extent::Partial | Extent::Unsure)
+    }
+
+    /// See [`Piece::is_unsure`].
+    pub(crate) fn is_unsure(&self) -> bool {
+        self.extent == Extent::Unsure
     }
 
     /// Returns whether the piece is a creation that leaves out the members that were removed before it. Its floor is

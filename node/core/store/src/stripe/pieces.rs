@@ -198,6 +198,11 @@ impl Stripe {
                     head.gone = Stamp::ZERO;
                 }
             }
+            if sender.source == Source::Original && content.is_unsure() {
+                // A write stays: a replica forgets an evicted key before its primary, and gets it again. With the floor
+                // of its own slot, it would put the members in doubt elsewhere once it is promoted.
+                head.gone = head.gone.min(content.head.gone);
+            }
             if content.head.named <= head.gone && self.may_live_on(arrival) {
                 head.lost = head.lost.max(head.gone.time);
             }
