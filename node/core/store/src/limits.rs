@@ -321,8 +321,7 @@ pub const TRACE_BYTES_MIN: usize = 1024 * 1024;
 pub const REMOVAL_SPARED: Duration = Duration::from_secs(5);
 
 /// Traces of up to this many bytes are sent again with each step of a scan in which they have changed. Policy: larger
-/// ones are sent again at its end. Until the sender's region has heard of a member that it had removed meanwhile, the
-/// receiver keeps that member.
+/// ones are sent again at its end, and before a piece whose floor has risen early.
 pub const RETOLD_TRACE_BYTES_MAX: usize = 16 * 1024;
 
 /// The most bytes of items that wait for the rest of a replacement. Policy: from [`RUN_BYTES_MAX`] on, other keys do not

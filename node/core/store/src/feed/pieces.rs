@@ -4,7 +4,7 @@
 //! of a larger one is a [`Job`] of its lane: one piece for each hold of the lock, with the tail in between. The end of
 //! a scan and the next watermark wait for all jobs.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use clock::{Stamp, Time};
 use node_protocol::slot::{Slot, SlotSet};
@@ -29,6 +29,8 @@ struct Job {
     next: Place,
     /// The state of the collection in which the job has begun.
     began: Epoch,
+    /// The floor of the collection in the latest piece.
+    gone: Stamp,
     /// What is wanted after that.
     again: Option<Wanted>,
     standing: Standing,
@@ -133,7 +135,7 @@ impl Context<'_> {
             return emit(&FeedItem::Record { slot, record });
         }
         let began = Epoch::of(stripe, slot, head);
-        let mut job = Job { wanted, next: Place::default(), began, again: None, standing };
+        let mut job = Job { wanted, next: Place::default(), began, gone: head.gone, again: None, standing };
         if !job.began.is_whole && stripe.settings.is_sabotaged(Sabotage::SilentDrop) {
             return 0;
         }
@@ -281,8 +283,11 @@ impl Lane {
             // Scans wait for all jobs, and a collection that changes all the time would always have one.
             self.queue(slot);
         }
+        // Finality: members are removed and forgotten early between two pieces. Without their traces, the consumer would
+        // take the new floor and keep them.
+        let is_early = mem::replace(&mut job.gone, now.gone) < now.gone && now.gone.time > stripe.settings.frontier();
         if let Some(scan) = self.scan.as_mut().filter(|scan| scan.slot == slot) {
-            scan.tell_traces(stripe, context, RETOLD_TRACE_BYTES_MAX, emit);
+            scan.tell_traces(stripe, context, if is_early { usize::MAX } else { RETOLD_TRACE_BYTES_MAX }, emit);
         }
         context.emit_seen(stripe, slot, emit);
         let held = Held { entry, stored, head: &stored.head() };

@@ -304,3 +304,28 @@ fn forgotten_delete_stays_final_in_a_region_that_held_only_removed_members() {
     let ms = settle_and_ask(&[&us, &eu, &asia], 20);
     assert_eq!([&us, &eu, &asia].map(|store| members(store, ms)), [["d"]; 3]);
 }
+
+#[test]
+fn members_that_are_removed_and_forgotten_during_a_copy_end_however_many_traces_there_are() {
+    let all = |prefix: &str, count: usize| Vec::from_iter((0..count).map(|it| format!("{prefix}{it}"))).join(" ");
+    let ([us, eu], kept) = (&[1, 2].map(|id| node(id, 2, 100)), 3 * PIECE_MEMBERS / 2);
+    run(us, &format!("RPUSH {{t}}k first {}", all("stays", kept)), 1);
+    settle(&[us, eu], 2);
+    run(eu, "RPUSH {t}k last", 5);
+    let mut link = Link::new(eu, us, 6);
+    let (mut batch, _) = link.send(at_ms(6), usize::MAX);
+    batch.retain(|parcel| parcel.item().key().is_some());
+    link.deliver(&batch, at_ms(6), || {});
+    run(us, "LPOP {t}k", 7);
+    run(us, &format!("DEL {}", all("{t}deleted", 10_000)), 7);
+    forget_early(us, 8);
+    assert_eq!(run(us, "RPOP {t}k", 8), ["last"]);
+    let mut link = Link::new(us, eu, 9);
+    while run(eu, "LINDEX {t}k 0", 9) == ["first"] {
+        assert!(!link.step(at_ms(9), 1, || {}));
+    }
+    assert_eq!(run(eu, "LINDEX {t}k -1", 9), ["last"], "the copy has not ended");
+    forget_early(us, 11);
+    link.flow(12);
+    assert_eq!(run(eu, "LLEN {t}k", 12), [format!(":{kept}")]);
+}
