@@ -5,6 +5,7 @@
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
 //! The kind is one of [`WorldOptions::KINDS`]. With a suffix such as `-x4`, clients take four times as many steps.
+//! With `-newcomer` before that, a region joins or returns in most worlds.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};

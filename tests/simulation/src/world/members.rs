@@ -45,6 +45,15 @@ impl Plan {
         }
     }
 
+    /// Returns this plan if a region joins or returns in it, or else such a plan for a seed.
+    pub(super) const fn with_newcomer(self, seed: u64) -> Self {
+        match self {
+            Self::Joins | Self::Returns => self,
+            _ if seed % 19 < 6 => Self::Joins,
+            _ => Self::Returns,
+        }
+    }
+
     /// Returns the steps in order: whether the region is a member after each.
     const fn steps(self) -> &'static [bool] {
         match self {

@@ -276,6 +276,7 @@ impl World {
             Rc::new(Journal { skips_replicas, ..Journal::new(load, count, options.watched.and_then(Watch::new)) });
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped || options.has_homes;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
+        let plan = if options.has_newcomer && !stays { plan.with_newcomer(options.seed) } else { plan };
         let plan = if options.restarts_alone() { Plan::Joins } else { plan };
         let plan = if options.has_dying_region { Plan::Dies } else { plan };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);

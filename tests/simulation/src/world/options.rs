@@ -51,6 +51,8 @@ pub struct WorldOptions {
     pub has_older_peer: bool,
     /// Whether the last region is cut off for good, and is not removed.
     pub has_dying_region: bool,
+    /// Whether the last region joins late or returns, wherever the seed would decide that.
+    pub has_newcomer: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -91,11 +93,13 @@ impl WorldOptions {
         ("sections", Self::with_sections),
     ];
 
-    /// Returns the options of one of the [kinds](Self::KINDS). A suffix such as `-x4` sets the crowding.
+    /// Returns the options of one of the [kinds](Self::KINDS). A suffix such as `-x4` sets the crowding. Before that,
+    /// `-newcomer` makes a region [join or return](Self::has_newcomer).
     pub fn of_kind(kind: &str, seed: u64) -> Option<Self> {
         let (kind, crowding) = kind.split_once("-x").unwrap_or((kind, "1"));
+        let (kind, has_newcomer) = kind.strip_suffix("-newcomer").map_or((kind, false), |kind| (kind, true));
         let (_, options) = Self::KINDS.into_iter().find(|(name, _)| *name == kind)?;
-        Some(Self { crowding: crowding.parse::<NonZeroU8>().ok()?.get().into(), ..options(seed) })
+        Some(Self { crowding: crowding.parse::<NonZeroU8>().ok()?.get().into(), has_newcomer, ..options(seed) })
     }
 
     /// Returns the options of a short world with this seed.
@@ -120,6 +124,7 @@ impl WorldOptions {
             is_pressed: false,
             has_older_peer: false,
             has_dying_region: false,
+            has_newcomer: false,
             time,
             pace: None,
             crowding: 1,
