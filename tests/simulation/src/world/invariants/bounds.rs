@@ -32,7 +32,7 @@ impl World {
         let more = if self.options.has_sections { more + 2 * (2 * BATCH_BYTES + more) } else { more };
         let [window, more] = [WINDOW_BYTES, more].map(|bytes| self.options.crowded(bytes));
         let is_over = |all: usize, more: usize| all > window + BATCH_BYTES + more;
-        let is_too_much = |all| is_over(all, more) && is_over(all, self.largest_slot_bytes());
+        let is_too_much = |all| is_over(all, more) && is_over(all, self.largest_stripe_bytes());
         match in_flight.find(|(all, newest)| all - newest >= window || is_too_much(*all)) {
             Some((all, newest)) => {
                 Err(format!("{all} bytes are in flight on one stream, {newest} in its last batches"))
@@ -41,12 +41,14 @@ impl World {
         }
     }
 
-    /// Returns what a whole copy of the fullest slot takes. In a long world that can be more than any usual run.
-    fn largest_slot_bytes(&self) -> usize {
+    /// Returns what a whole copy of the fullest stripe takes. A feed sends that much in one visit, since a world has fewer
+    /// records than the limit of a visit.
+    fn largest_stripe_bytes(&self) -> usize {
         let processes = self.regions.iter().flat_map(|region| &region.processes);
-        let bytes = |(process, number): (&Process, u32)| {
+        let bytes = |(process, stripe): (&Process, usize)| {
             let (store, mut bytes) = (&process.store, 0);
-            let mut feed = Feed::of_snapshot(store, [slot(number)].into_iter().collect());
+            let slots = (0..SLOTS).map(slot).filter(|slot| store.stripe_of(*slot) == stripe);
+            let mut feed = Feed::of_snapshot(store, slots.collect());
             let mut count = |item: &FeedItem<'_>| {
                 bytes += OwnedItem::of(item).bytes();
                 1
@@ -54,6 +56,7 @@ impl World {
             while feed.poll(store, process.clock.at(self.now), usize::MAX, &mut count) == Polled::More {}
             bytes
         };
-        processes.flat_map(|process| (0..SLOTS).map(move |number| (process, number))).map(bytes).max().unwrap_or(0)
+        let stripes = processes.flat_map(|process| (0..process.store.stripes()).map(move |stripe| (process, stripe)));
+        stripes.map(bytes).max().unwrap_or(0)
     }
 }
