@@ -90,6 +90,12 @@ impl Flushes {
         self.of_key(key).map(|latest| latest.stamps[index]).max().unwrap_or(Stamp::ZERO)
     }
 
+    /// Returns whether a slot has had a later flush of the same database.
+    pub(crate) fn has_later(&self, slot: Slot, flush: Flush) -> bool {
+        let index = self.slots.index(slot);
+        self.latest.iter().any(|latest| latest.database == flush.database && latest.stamps[index] > flush.stamp)
+    }
+
     /// Returns whether a fill of this time was here before a flush.
     pub(crate) fn ends_fill(&self, slot: Slot, key: &[u8], time: Time) -> bool {
         let index = self.slots.index(slot);

@@ -193,6 +193,14 @@ impl Stripe {
         }
     }
 
+    /// Drops the fills of some keys in a slot, here and on the nodes that copy this one.
+    pub(super) fn end_fills_where(&mut self, slot: Slot, is_ended: impl Fn(&[u8]) -> bool) {
+        if self.census.fills > 0 && self.drop_where(slot, |entry| entry.is_fill() && is_ended(entry.key())) {
+            self.note_fills_dropped(slot, self.table(slot).newest);
+            self.log_reset(slot);
+        }
+    }
+
     /// Drops a fill for a reason that replicas do not learn of.
     pub(super) fn drop_fill(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).stamp();

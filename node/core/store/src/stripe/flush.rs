@@ -6,7 +6,7 @@
 //!
 //! A flush only sets the stamps. The entries that it has ended stay for a moment, and nothing sees them: a command
 //! removes those of its key first, walks pass over them, and a sweep removes the rest. Fills end if they were here when
-//! the flush arrived, whatever their stamps.
+//! the flush arrived, whatever their stamps, and even if it loses against a later flush.
 //!
 //! If all entries of a stripe are older than the flush, as on the node that takes the command and on its replicas, the
 //! census leaves the ended values out at once. Otherwise it counts them until they are swept, like expired ones.
@@ -14,7 +14,10 @@
 //! FLUSHALL also raises the floors. That is how peers before protocol 5 learn of it if they miss its item.
 
 use clock::{Stamp, Time};
-use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use node_protocol::{
+    database::Database,
+    slot::{Slot, SlotRange, SlotSet},
+};
 
 use super::Stripe;
 use crate::{
@@ -33,6 +36,9 @@ impl Stripe {
     /// Applies a flush to the part of `slots` that is here. A flush that a slot has had before does nothing there.
     pub fn flush(&mut self, slots: &[SlotRange], flush: Flush) {
         let Flush { database, stamp } = flush;
+        if self.fills.are_used() && stamp.origin.region() != self.origin().region() {
+            self.end_fills_of_loser(slots, flush);
+        }
         let slots = self.set_flush_stamps(slots, flush);
         if slots.is_empty() {
             return;
@@ -60,6 +66,21 @@ impl Stripe {
             }
         }
         self.publish();
+    }
+
+    /// Ends the fills and tokens in those slots where a flush is news, but loses against a later one.
+    ///
+    /// A client flushes here, a reader fills a key, and a region with a slower clock flushes because that row has changed.
+    fn end_fills_of_loser(&mut self, slots: &[SlotRange], flush: Flush) {
+        let is_of_flush = |key: &[u8]| flush.database.is_none_or(|database| Database::split(key).0 == database);
+        let own = self.slots.clone();
+        for slot in slots.iter().filter_map(|slots| own.intersection(slots)).flat_map(|slots| slots.iter()) {
+            let is_news = self.knowledge.may_stamp(slot) && self.knowledge.is_news(slot, flush.stamp);
+            if is_news && self.flushes.has_later(slot, flush) {
+                self.fills.tokens.void_slot(slot);
+                self.end_fills_where(slot, is_of_flush);
+            }
+        }
     }
 
     /// Gives the slots the stamp of a flush. Returns those that had an earlier one.

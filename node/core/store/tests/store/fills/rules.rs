@@ -75,6 +75,25 @@ fn flush_ends_later_fills_of_other_regions_once() {
 }
 
 #[test]
+fn flush_that_loses_against_a_later_one_still_ends_fills() {
+    let mut cache = Cache::new(Rule { hold: ms(0), ..RULE });
+    cache.pass(10 * TICK_MS);
+    // The clock of the third region is ahead.
+    cache.primary(2).flush(None, cache.now(2).wall.after(ms(100)));
+    cache.read_through(2, "k", 1);
+    let token = cache.token(2, "late");
+    cache.cut(2, 0, true);
+    cache.cut(1, 0, true);
+    cache.pass(TICK_MS);
+    cache.primary(0).flush(None, cache.now(0).wall);
+    cache.pass(HOLD_MS);
+    assert!(!cache.fill(2, "late", token, 1, Computed::default()));
+    assert_eq!(cache.get(2, "k"), None);
+    cache.fail_over(2);
+    assert_eq!(cache.get(2, "k"), None, "the replica has kept the fill");
+}
+
+#[test]
 fn unused_tokens_are_bounded_and_end() {
     let mut cache = Cache::new(RULE);
     cache.primary(0).settings().set_max_memory(16 << 20);
