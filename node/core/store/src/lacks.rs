@@ -28,6 +28,8 @@ pub(crate) struct Lacks {
     keys: BTreeMap<LackKey, Lack>,
     bytes: usize,
     bytes_max: usize,
+    /// The key that has had the last [turn](Self::turn).
+    turned: Option<LackKey>,
     settings: Arc<Settings>,
 }
 
@@ -61,7 +63,7 @@ pub(crate) struct Due {
 
 impl Lacks {
     pub(crate) const fn new(bytes_max: usize, settings: Arc<Settings>) -> Self {
-        Self { keys: BTreeMap::new(), bytes: 0, bytes_max, settings }
+        Self { keys: BTreeMap::new(), bytes: 0, bytes_max, turned: None, settings }
     }
 
     #[inline]
@@ -110,6 +112,12 @@ impl Lacks {
     pub(crate) fn next(&self, after: Option<&LackKey>) -> Option<LackKey> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.keys.range((start, Bound::Unbounded)).next().map(|(key, _)| key.clone())
+    }
+
+    /// Returns each key in turn, and `None` after the last one.
+    pub(crate) fn turn(&mut self) -> Option<LackKey> {
+        self.turned = self.next(self.turned.as_ref());
+        self.turned.clone()
     }
 
     /// Adds the key that a part names, if there is room.

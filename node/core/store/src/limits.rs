@@ -381,6 +381,9 @@ pub(crate) const SPARED_COUNTED_BYTES: usize = 128;
 /// For each entry that is spared, so many others are checked for a later write.
 pub(crate) const SPARED_SIFTED_AT_ONCE: usize = 3;
 
+/// The awaited entries that a replica checks in one round of forgetting. Policy: the next round continues.
+pub(crate) const AWAITED_SIFTED_AT_ONCE: usize = 16;
+
 /// Emptied collections and the unsent changes of evicted ones take at least one of this many parts of the tombstone
 /// budget, and whatever traces leave of their share. Policy: they are forgotten early, and their keys are in doubt.
 pub(crate) const SPARED_BUDGET_SHARES: usize = 16;

@@ -8,8 +8,8 @@ use crate::{
     collection::{Room, Sharing, Stored, Unsent},
     graveyard::Grave,
     limits::{
-        KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, REMOVAL_SPARED, SPARED_COUNTED_BYTES,
-        SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE,
+        AWAITED_SIFTED_AT_ONCE, KEPT_CHANGE_BYTES_MAX, KEPT_CREATIONS_SHARES, KEPT_RELAYED_SHARES, REMOVAL_SPARED,
+        SPARED_COUNTED_BYTES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE,
     },
     memory::{Entry, Handle},
     progress::Trace,
@@ -26,6 +26,7 @@ impl Stripe {
         {
             self.publish_beyond(0);
         }
+        self.collect_awaited(items_max.min(AWAITED_SIFTED_AT_ONCE));
         self.sweep_flushed(items_max)
             | self.tidy(items_max)
             | self.fold_due(items_max)

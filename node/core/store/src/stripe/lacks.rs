@@ -94,7 +94,27 @@ impl Stripe {
     /// Returns whether an entry waits for an answer. It is not forgotten early until its lack has ended: its trace would
     /// put the answer in doubt.
     pub(super) fn is_awaited(&self, slot: Slot, handle: Handle) -> bool {
-        self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.knowledge.may_stamp(slot)
+        self.lacks.contains(slot, Entry::at(&self.heap, handle).key())
+    }
+
+    /// Forgets some awaited entries that the frontier has passed, in slots of which this node is not the primary. It
+    /// asks for nothing there, so their lacks may never end.
+    pub(super) fn collect_awaited(&mut self, items_max: usize) {
+        for _ in 0..items_max {
+            let Some((slot, key)) = self.lacks.turn() else { return };
+            let is_due = |handle: &Handle| {
+                let held = Entry::at(&self.heap, *handle);
+                held.kind() != Kind::Value && self.is_forgettable(slot, held.newest().time)
+            };
+            let at = self.address(slot, &key);
+            let is_left = !self.knowledge.may_stamp(slot) && !self.collections.copying.contains_key(&at);
+            if let Some(handle) = self.find(at, &key).filter(|handle| is_left && is_due(handle))
+                && !self.stop_hiding(slot, handle)
+            {
+                self.forget_as(slot, handle, false);
+                self.publish();
+            }
+        }
     }
 
     /// Asks for a collection that is hidden only because a change has overtaken its creation. Returns whether it
@@ -105,7 +125,7 @@ impl Stripe {
         let (held, now) = (Entry::at(&self.heap, handle), self.knowledge.hlc.last());
         let head = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|stored| stored.head());
         let top = head.filter(|head| head.awaits_creation() && !head.is_lacking()).map(|head| head.top);
-        let Some(top) = top.filter(|_| self.fetches(held.key(), now) && self.knowledge.may_stamp(slot)) else {
+        let Some(top) = top.filter(|_| self.fetches(held.key(), now)) else {
             return false;
         };
         let key = held.key().to_vec();
