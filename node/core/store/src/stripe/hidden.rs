@@ -70,6 +70,20 @@ impl Stripe {
         true
     }
 
+    /// Returns a collection that was hidden until its creation counted as seen, if that is so by now.
+    ///
+    /// A relay evicts a new collection, and passes on all of its members. `REGION AWAIT` says yes, and the client reads.
+    #[cold]
+    pub(super) fn reveal(&mut self, at: Address, key: &[u8]) -> Option<Handle> {
+        let handle = self.find(at, key)?;
+        let head = self.stored(Entry::at(&self.heap, handle))?.head();
+        if head.is_lacking() || !head.has_begun(|named| self.knowledge.has_seen(at.slot, named)) {
+            return None;
+        }
+        self.as_no_client(|stripe| _ = stripe.stop_hiding(at.slot, handle));
+        self.find(at, key)
+    }
+
     /// Stores a hidden collection again if it no longer has to wait: its creation has turned out to be over, or its
     /// expiry has ended the older members for good, and with them what it lacks of those. Returns whether it was.
     pub(super) fn stop_hiding(&mut self, slot: Slot, handle: Handle) -> bool {

@@ -444,6 +444,8 @@ impl Stripe {
 
     /// The rest of [`find_value`](Self::find_value), for a record in which something expires, or that has no value.
     fn find_passing_value(&mut self, at: Address, key: &[u8], record: Option<Handle>, now: Time) -> Option<Handle> {
+        let is_hidden = record.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Evicted);
+        let record = if is_hidden { self.reveal(at, key) } else { record };
         let value = record.and_then(|handle| self.drop_if_expired(at, handle, now));
         let value = value.and_then(|handle| self.drop_expired_fields(at, key, handle, now));
         value.or_else(|| self.find_fill(at, key, now).filter(|fill| !Entry::at(&self.heap, *fill).is_negative()))
