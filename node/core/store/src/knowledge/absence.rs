@@ -4,8 +4,10 @@
 //! have, since they may be deleted. A session that it has kept alive, and that has expired elsewhere, looks the same.
 //!
 //! So a slot lists a key's hash when it forgets a write that the absent region has not seen. Only those keys are in
-//! doubt. A list can be given up at any time: the floor then counts for all keys. The list follows its slot to
-//! replicas, new owners and snapshots.
+//! doubt. An evicted key has another hash than one that has ended, since only the first may lack a part.
+//!
+//! A list can be given up at any time: the floor then counts for all keys. The list follows its slot to replicas, new
+//! owners and snapshots.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +35,13 @@ impl Knowledge {
         self.lists.slots.get(&slot)
     }
 
-    /// Returns what stands for a key on the list, if its slot has to list it when it forgets a write.
+    /// Returns what stands for a key on the list, if its slot has to list it when it forgets a write. The key `is_lost`
+    /// if other regions may still hold what is forgotten.
     #[inline]
-    pub(crate) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp) -> Option<Trace> {
+    pub(crate) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp, is_lost: bool) -> Option<Trace> {
         let is_useful = || self.floor_parts(slot).untraced().unlisted.time <= self.absence_start();
-        (self.keeps_lists() && is_useful() && self.settings.absent_since() < write.time).then(|| Trace::of_key(key))
+        (self.keeps_lists() && is_useful() && self.settings.absent_since() < write.time)
+            .then(|| if is_lost { Trace::of_key(key).of_loss() } else { Trace::of_key(key) })
     }
 
     /// Notes that a slot has forgotten a write behind the frontier, of a key that it may have [to list](Self::to_list).
@@ -51,7 +55,7 @@ impl Knowledge {
 
     /// Notes that a collection has forgotten removed members behind the frontier, up to a stamp.
     pub(crate) fn note_settled_removals(&mut self, slot: Slot, key: &[u8], gone: Stamp) {
-        self.note_settled(slot, gone, self.to_list(slot, key, gone));
+        self.note_settled(slot, gone, self.to_list(slot, key, gone, false));
         self.note_absent(slot);
     }
 

@@ -8,6 +8,8 @@
 //! The frontier does not cover the last records of an incarnation that was cut short either, which only this node may
 //! have. So when an incarnation ends, or a record arrives behind the frontier, forgetting waits until all regions have
 //! heard this node again.
+//!
+//! Nor does it cover a region that was just added. Forgetting waits until the frontier has passed that moment.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -56,7 +58,8 @@ impl Knowledge {
     pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
         let is_sent = || self.settings.peers() == 0 || self.coverage.is_sent(time, frontier) && self.is_covered(slot);
-        let has_arrived = || is_sent() && time <= self.arrived(slot) && !self.has_gaps_of_absent(slot);
+        let has_arrived =
+            || is_sent() && time <= self.arrived(slot) && !self.is_welcoming() && !self.has_gaps_of_absent(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
     }
 

@@ -22,6 +22,18 @@ impl Knowledge {
         seen.max(self.absent.at(slot, all_of(region)))
     }
 
+    /// Returns the time up to which the floor of a slot may have ended the writes of a region.
+    ///
+    /// A write stays: a region returns, and its writes arrive here before it gets this slot. Nothing is forgotten behind
+    /// the frontier meanwhile, so those writes do not count.
+    pub(crate) fn had_of(&self, slot: Slot, region: RegionId) -> Time {
+        if self.newcomers() & bit(region) == 0 {
+            self.known_of(slot, region)
+        } else {
+            self.absent.at(slot, all_of(region))
+        }
+    }
+
     /// Returns whether a region was never a member, and only the base of `seen` covers it. Its writes are news then: a
     /// peer that has added it already passes them on.
     #[inline]
@@ -43,9 +55,12 @@ impl Knowledge {
     /// which no delete here has ended.
     fn awaits_refill(&self, slot: Slot) -> bool {
         let peers = self.settings.former_peers() | self.settings.peers();
-        self.settings.former_peers() != 0
-            && self.former_base == Time::ZERO
-            && regions_in(peers).all(|peer| self.known_of(slot, peer) == Time::ZERO)
+        // The base also rises while no peer is heard.
+        let is_unheard = |peer| {
+            self.absent.at(slot, all_of(peer)) == Time::ZERO
+                && self.seen.least_of_regions(slot, bit(peer)) <= self.seen.at(slot, self.rest())
+        };
+        self.settings.former_peers() != 0 && regions_in(peers).all(is_unheard)
     }
 
     /// Returns whether the deletes of a slot have to leave traces, although the frontier has passed them.
@@ -66,13 +81,14 @@ impl Knowledge {
     pub(crate) fn known(&self, slot: Slot) -> Known {
         let (mut known, members) = (Known::default(), self.members());
         let had = if self.awaits_refill(slot) { 0 } else { members };
-        regions_in(had).for_each(|region| known.note(region, self.known_of(slot, region), false));
+        regions_in(had).for_each(|region| known.note(region, self.had_of(slot, region), false));
         // A former member may have fills from before this node has started.
         regions_in(self.settings.former_peers()).for_each(|region| known.note(region, Time::ZERO.next(), false));
         let is_removed = |region| self.settings.former_peers() & bit(region) != 0;
         self.of_others(slot).for_each(|(region, time)| known.note(region, time, is_removed(region)));
         for (of, time) in self.absent.of(slot).iter() {
-            let is_over = members & bit(of.region()) != 0 && time <= self.seen.least_of_regions(slot, bit(of.region()));
+            let is_over = members & !self.newcomers() & bit(of.region()) != 0
+                && time <= self.seen.least_of_regions(slot, bit(of.region()));
             known.note(of.region(), time, !is_over);
         }
         known
@@ -133,12 +149,21 @@ impl Knowledge {
     /// Counts the `added` regions as newcomers until the frontier has passed `until`. Neither the base nor the frontier
     /// so far says anything about them.
     pub(crate) fn welcome(&mut self, added: u64, until: Time) {
+        let first = added & !self.newcomers();
         self.welcomed = added | self.newcomers();
         self.welcomes_until = Some(until);
         self.note_unsent(Time::ZERO);
         if self.seen.base_maximum() > Time::ZERO {
             self.former_base = self.former_base.max(self.seen.base_maximum());
             self.seen.withdraw_base();
+        }
+        for (region, slot) in
+            regions_in(first).flat_map(|region| self.slots.iter().map(move |slot| (region, slot))).collect::<Vec<_>>()
+        {
+            let had = self.known_of(slot, region);
+            if had > Time::ZERO {
+                self.absent.advance_slot(slot, all_of(region), had);
+            }
         }
     }
 

@@ -39,7 +39,12 @@ impl Untraced {
     /// Returns what counts for a key, given the `list` of the keys that were forgotten while a region was absent.
     #[inline]
     pub(crate) fn of_key(self, list: Option<&Traces>, key: &[u8]) -> Self {
-        if list.is_none_or(|list| list.has(Trace::of_key(key))) { self } else { self.of_unlisted() }
+        let Some((list, key)) = list.map(|list| (list, Trace::of_key(key))) else { return self };
+        match self.of_unlisted() {
+            _ if list.has(key.of_loss()) => self,
+            unlisted if list.has(key) => Self { lost: unlisted.lost, ..self },
+            unlisted => unlisted,
+        }
     }
 
     /// Returns what counts for a key that is not on that list.

@@ -6,6 +6,7 @@
 //!
 //! `seen` says what has arrived, except for a removed region. Its last writes have come without a watermark, and its
 //! incarnations may leave the list. So a slot notes how far it has had such an *absent* region, and tells the others.
+//! That time still counts just after the region is added again, although `seen` may already have passed it.
 
 use clock::{RegionId, Time};
 

@@ -141,7 +141,7 @@ impl Stripe {
         if is_plain && writes.iter().any(|write| *write != stamp) {
             // A node that has seen the last write may lack one of another origin, so it has to get the slot whole.
             self.table_mut(at.slot).raise_floor(stamp);
-            self.knowledge.note_settled(at.slot, stamp, self.knowledge.to_list(at.slot, key, stamp));
+            self.knowledge.note_settled(at.slot, stamp, self.knowledge.to_list(at.slot, key, stamp, false));
             writes.into_iter().for_each(|write| self.knowledge.note_forgotten(at.slot, write, false, false));
         }
         self.publish();

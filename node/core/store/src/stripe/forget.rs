@@ -180,7 +180,7 @@ impl Stripe {
         let is_confirmed = stamp.time <= self.settings.confirmed();
         let traces = (is_traced && changed.is_none()).then(|| self.traces_of(held, is_confirmed));
         let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
-        let listed = self.knowledge.to_list(slot, held.key(), stamp);
+        let listed = self.knowledge.to_list(slot, held.key(), stamp, lost > Time::ZERO);
         self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.

@@ -160,7 +160,11 @@ impl Stripe {
                 && head.latest.iter().chain([head.greatest()]).all(has_arrived)
         };
         // A former primary returns patches that other regions may have folded without them.
-        let is_too_late = || arrival.content.shape.is_patched() && written.time <= self.settings.frontier();
+        let is_too_late = || {
+            arrival.content.shape.is_patched()
+                && written.time <= self.knowledge.settled(at.slot)
+                && !self.awaits_absent_patches()
+        };
         record.is_some_and(is_later)
             || sender.source == Source::Region && found.map_or_else(is_forgotten, is_repeated)
             || self.has_flushed(at.slot, key, written)
@@ -246,7 +250,11 @@ impl Stripe {
         } else if sender.source != Source::Region && content.ends_only_seen {
             // Finality: a replica takes over `gone` from its primary, is promoted, and a removed region returns. Unless
             // the slot notes the key as forgotten, the returning region keeps members that have ended.
-            self.knowledge.note_settled(at.slot, gone, self.knowledge.to_list(at.slot, key, gone));
+            self.knowledge.note_settled(
+                at.slot,
+                gone,
+                self.knowledge.to_list(at.slot, key, gone, content.head.is_partial()),
+            );
         }
     }
 

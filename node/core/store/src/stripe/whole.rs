@@ -103,7 +103,7 @@ impl Judge<'_> {
         let is_untraced =
             |told: &Told| !told.traces.has_key_by(Trace::of_key(key), self.unseen) || self.changed.contains(key);
         let (told, doubts) = self.untraced.filter(|(told, _)| is_untraced(told))?;
-        Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
+        Some((told, doubts[usize::from(told.untraced_of(key).stamp != told.untraced.stamp)]))
     }
 
     /// Returns whether the source has forgotten a key only after all regions had seen it. This node was absent then, or
@@ -352,7 +352,7 @@ impl Stripe {
                 .filter(|(told, _)| {
                     !(judge.changed.contains(entry.key()) && told.traces.has_loss(Trace::of_key(entry.key())))
                 })
-                .map_or(lost, |(told, [_, others])| told.untraced.lost.min(lost).min(others.fills));
+                .map_or(lost, |(told, [_, others])| told.untraced_of(entry.key()).lost.min(lost).min(others.fills));
             let part = self.known_part(entry, doubt, judge);
             let has_write_until = |until: Time| {
                 let is_doubted = |term: Stamp| term.time <= judge.limit(entry.key(), term.origin.region()).min(until);

@@ -33,7 +33,8 @@ impl Facts<'_> {
             return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
         }
         let has_arrived = time <= self.content.arrived && self.content.regions & bit(origin.region()) != 0;
-        (has_arrived || self.sender.seen.is_some() && time <= self.source_has_had(origin)) && !self.is_returned(stamp)
+        (has_arrived || self.sender.seen.is_some() && time <= self.source_has_reached(origin))
+            && !self.is_returned(stamp)
     }
 
     /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
@@ -115,8 +116,14 @@ impl Facts<'_> {
         self.here.are_concurrent(self.slot, held, sent, self.sender.row)
     }
 
-    /// Returns the time up to which the source may have had the writes of an origin.
+    /// Returns the time up to which the floor of the source may have ended the writes of an origin.
     pub(super) fn source_has_had(&self, origin: Origin) -> Time {
+        let told = self.sender.told.filter(|_| self.sender.region.is_some_and(|source| source != origin.region()));
+        self.source_has_reached(origin).min(told.map_or(Time::MAX, |told| told.known.of(origin.region())))
+    }
+
+    /// Returns the time up to which the writes of an origin may have arrived at the source.
+    fn source_has_reached(&self, origin: Origin) -> Time {
         let Some(seen) = self.sender.seen else { return Time::MAX };
         // A write stays: the source's region starts empty, and restarts before its refill. Its watermarks then pass
         // older writes of its own that it has never had. Those writes would be taken for removed.
