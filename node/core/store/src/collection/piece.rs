@@ -6,8 +6,9 @@
 //!        | 1 if a whole copy is due and the sender has none
 //!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
 //!          then the time up to which the sender has seen all regions, and those regions
+//!        | 5 and two places, or 6 and one: as 1, for a replica, with all that the sender holds in that range
 //! ```
-//! The extent is 16 more if the sender has forgotten nothing early in the slot. Nodes before 0.4.0 may add 8.
+//! The extent is 16 more if the sender has forgotten nothing of the key early. Nodes before 0.4.0 may add 8.
 
 use std::{borrow::Cow, fmt};
 
@@ -61,8 +62,9 @@ pub(super) enum Extent {
     Changes,
     /// The same, but the sender may lack their removal, whatever it has seen.
     Partial,
-    /// The same, although the receiver may hold members whose removal the sender has forgotten.
-    Unsure,
+    /// The same, although the receiver may hold members whose removal the sender has forgotten. A replica is told
+    /// the range of which the piece has all that its primary holds.
+    Unsure { range: Option<(Place, Option<Place>)> },
     /// All from one place to another, or to the end.
     Whole { from: Place, to: Option<Place> },
 }
@@ -107,7 +109,9 @@ impl<'a> Piece<'a> {
         let number = bytes.byte()?;
         content.extent = match number & !(UNUSED | ENDS_ONLY_SEEN) {
             0 => Extent::Changes,
-            1 => Extent::Unsure,
+            1 => Extent::Unsure { range: None },
+            5 => Extent::Unsure { range: Some((read_place(bytes)?, Some(read_place(bytes)?))) },
+            6 => Extent::Unsure { range: Some((read_place(bytes)?, None)) },
             4 => Extent::Partial,
             2 => Extent::Whole { from: read_place(bytes)?, to: Some(read_place(bytes)?) },
             3 => Extent::Whole { from: read_place(bytes)?, to: None },
@@ -168,7 +172,7 @@ impl<'a> Content<'a> {
 
     /// As [`of_emptied`](Self::of_emptied), for a source that has also dropped live members.
     pub(crate) fn of_dropped(shape: Shape, top: Stamp, gone: Stamp) -> Self {
-        Self { extent: Extent::Unsure, ends_only_seen: false, ..Self::of_ended(shape, top, gone) }
+        Self { extent: Extent::Unsure { range: None }, ends_only_seen: false, ..Self::of_ended(shape, top, gone) }
     }
 
     /// Returns whether this is the copy [of an emptied collection](Self::of_emptied).
@@ -230,12 +234,12 @@ impl<'a> Content<'a> {
 
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
     pub(crate) const fn can_vouch(&self) -> bool {
-        !matches!(self.extent, Extent::Partial | Extent::Unsure)
+        !matches!(self.extent, Extent::Partial | Extent::Unsure { .. })
     }
 
     /// See [`Piece::is_unsure`].
-    pub(crate) fn is_unsure(&self) -> bool {
-        self.extent == Extent::Unsure
+    pub(crate) const fn is_unsure(&self) -> bool {
+        matches!(self.extent, Extent::Unsure { .. })
     }
 
     /// Returns whether the piece is a creation that leaves out the members that were removed before it. Its floor is
@@ -361,6 +365,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) knows_forgotten: bool,
     /// Whether the consumer belongs to this region, and so may have to send what this node owes to the others.
     pub(crate) is_local: bool,
+    /// Whether it holds what this node holds, even of a hidden collection.
+    pub(crate) is_mirrored: bool,
     /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
     pub(crate) settled: Time,
     /// Returns the time up to which this node has seen all regions.
@@ -410,14 +416,17 @@ impl Cut<'_> {
         out.push(view.shape() as u8);
         let extent = match (is_all, self.is_whole) {
             (false, true) => 0,
+            (true, false) if self.is_mirrored => 5 + u8::from(taken.next.is_none()),
             (true, false) => 1,
             (true, true) => 2 + u8::from(taken.next.is_none()),
             (false, false) => 4,
         };
         out.push(extent | (ENDS_ONLY_SEEN * u8::from(self.ends_only_seen)));
-        if is_copy {
+        if is_copy || is_all && self.is_mirrored {
             write_place(out, self.from);
             taken.next.iter().for_each(|place| write_place(out, place));
+        }
+        if is_copy {
             put_number(out, (self.arrived)().ntp64());
             put_number(out, self.regions);
         }

@@ -51,19 +51,6 @@ impl Collection {
         self.drop_until(self.head.missing());
     }
 
-    /// Takes the members of the primary's piece again, after a replica has dropped some in doubt.
-    ///
-    /// A write stays: the primary may hand over before another region has these members. They would then be lost.
-    pub(super) fn restore(&mut self, piece: &Content<'_>) {
-        let (head, sent) = (&mut self.head, &piece.head);
-        let members = || piece.leaf.members().filter(|member| member.oldest() > head.cleared);
-        members().for_each(|member| _ = self.members.set(member));
-        let is_back = |lacked: Stamp| members().any(|member| member.has_write(|write| write == lacked));
-        head.lacks = head.lacks.only(|lacked| lacked.time > sent.lost && !is_back(lacked));
-        head.lost = head.lost.max(sent.lost);
-        sent.lacks.iter().for_each(|lacked| head.lack(lacked));
-    }
-
     /// Stops waiting for the missing writes, and serves the members after them. The `stamp` makes feeds tell all regions.
     pub(crate) fn give_up_missing(&mut self, stamp: Stamp) {
         self.drop_until(self.head.missing());
@@ -206,12 +193,12 @@ impl Collection {
         merged.is_missed |= was_completed && !(piece.is_resent(facts) && sent.named >= before.named);
         // Agreement: a region answers this remainder, but evicts before its whole copy is sent. This node may hand over
         // before it has asked another region. So it sends the remainder to all again, which outlasts a hand-over.
-        merged.is_missed |= is_remainder && piece.extent == Extent::Unsure && head.resent < head.named;
+        merged.is_missed |= is_remainder && piece.is_unsure() && head.resent < head.named;
         merged.wants_copy |= is_remainder
             && match piece.extent {
                 // The source had more, or one of the two has not got the copy of a region that had.
                 Extent::Whole { to: None, .. } => sent.dropped < head.dropped || sent.resent != before.resent,
-                Extent::Unsure => true,
+                Extent::Unsure { .. } => true,
                 _ => false,
             };
     }

@@ -91,7 +91,7 @@ impl Staged {
                 fit
             }
             Extent::Whole { from, to: None } if !is_other && *from <= self.next => Fit::Last,
-            Extent::Whole { .. } | Extent::Unsure => {
+            Extent::Whole { .. } | Extent::Unsure { .. } => {
                 self.is_given_up = true;
                 Fit::Last
             }

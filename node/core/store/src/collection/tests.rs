@@ -49,6 +49,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             is_lost: &|_| true,
             knows_forgotten: false,
             is_local: false,
+            is_mirrored: false,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,
         };

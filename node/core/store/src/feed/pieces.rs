@@ -223,7 +223,7 @@ impl Context<'_> {
         job: &mut Job,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> (usize, bool) {
-        let has_forgotten_early = stripe.knowledge.has_forgotten_early(slot);
+        let has_forgotten_early = stripe.knowledge.has_forgotten_early_of(slot, entry.key(), head.gone);
         let knows_consumer = || stripe.knowledge.known_of(slot, self.consumer.region()) > Time::ZERO;
         let cut = Cut {
             wanted: &job.wanted,
@@ -238,6 +238,7 @@ impl Context<'_> {
             knows_forgotten: job.standing == Standing::Abreast
                 && head.lost <= stripe.knowledge.floor_parts(slot).lost(),
             is_local: self.other_region().is_none(),
+            is_mirrored: self.copies_fills() && self.other_region().is_none() && self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.knowledge.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };

@@ -5,7 +5,7 @@ use node_protocol::slot::Slot;
 
 use super::{Knowledge, Source};
 use crate::{
-    progress::{FloorParts, Forgotten, Matrix, Seen, all_of},
+    progress::{FloorParts, Forgotten, Matrix, Seen, Trace, Traces, all_of},
     records::{Sabotage, bit, regions_in},
 };
 
@@ -35,6 +35,16 @@ impl Knowledge {
     /// Returns whether what a slot has forgotten may have ended writes that it has not had.
     pub(crate) fn has_forgotten_early(&self, slot: Slot) -> bool {
         self.traces(slot).is_some() || self.was_early && self.floor_parts(slot).untraced().early > Time::ZERO
+    }
+
+    /// As [`has_forgotten_early`](Self::has_forgotten_early), for a collection with the floor `gone`.
+    pub(crate) fn has_forgotten_early_of(&self, slot: Slot, key: &[u8], gone: Stamp) -> bool {
+        let is_of_key = || {
+            let untraced = self.floor_parts(slot).untraced();
+            let is_traced = |traces: &Traces| traces.may_have_members() || traces.has_key(Trace::of_key(key), u64::MAX);
+            untraced.early > Time::ZERO || gone > untraced.stamp || self.traces(slot).is_some_and(is_traced)
+        };
+        self.has_forgotten_early(slot) && is_of_key()
     }
 
     /// Notes that a slot has forgotten something early up to a time, and has kept no trace.

@@ -94,6 +94,10 @@ impl Stripe {
         // for that change, so replicas would keep the members unless they get the collection again.
         merged.is_regained |= has_ended_copy && head.gone > before.gone;
         head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
+        if head.is_lacking() && !head.latest.covers(head.top) {
+            // Finality: the entry is forgotten, and a copy of the slot has to get that floor.
+            self.knowledge.note_unheard(head.top.time);
+        }
         self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
         self.note_merged(at, merged, !head.is_lacking(), now);
         self.follow_lack(arrival, head, before, merged);
@@ -223,7 +227,9 @@ impl Stripe {
             let is_forgotten = !content.ends_only_seen && sent.gone > Stamp::ZERO;
             let is_doubt = (has_doubted || is_lost && is_forgotten) && !has_passed(before.expiry, now);
             let is_evicted = is_lacking && merged.has_new_lack && !sent.lacks.0.is_empty() || is_lost && !is_forgotten;
-            self.counters.refused_news += u64::from(merged.has_refused && !has_passed(sent.expiry, now));
+            // What neither end has served is a miss for another reason.
+            let was_served = before.was_value || !is_lacking || content.can_vouch();
+            self.counters.refused_news += u64::from(merged.has_refused && was_served && !has_passed(sent.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_doubt && before.was_value);
             if before.was_value && is_evicted {
                 let evicted = sent.lacks.iter().max().unwrap_or(sent.top);

@@ -90,7 +90,7 @@ impl Stripe {
             // The primary has dropped what had expired. This piece may bring another expiry, or none.
             _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
         }
-        if sender.source == Source::Original && content.head.is_partial() {
+        if sender.source == Source::Original && content.head.is_partial() && !content.ends_only_seen {
             self.forget_as_primary(at, key, &content.head);
         }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
@@ -128,7 +128,7 @@ impl Stripe {
     }
 
     /// Forgets a collection with unsent changes, if the head that the primary has `sent` shows that it has forgotten
-    /// them.
+    /// them early.
     ///
     /// A write stays: if the replica only dropped them, it would note that they are missing. Once it is promoted and
     /// forgets the key, that would count as a delete.

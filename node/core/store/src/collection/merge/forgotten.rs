@@ -26,11 +26,14 @@ impl Collection {
             }
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, facts, merged),
+            Extent::Unsure { range: Some((from, to)) } if self.mirrors_hidden(piece, facts) => {
+                self.mirror_hidden(piece, from, to.as_ref(), merged);
+            }
             // Agreement: only a collection that lacks no write can tell the others what it has removed.
-            Extent::Unsure if is_complete && facts.has_traced_all(self.members.shape, piece.head.gone) => {
+            Extent::Unsure { .. } if is_complete && facts.has_traced_all(self.members.shape, piece.head.gone) => {
                 self.drop_missing(piece, &Place::default(), None, facts, merged);
             }
-            Extent::Unsure => merged.doubted = self.doubted_until(piece, before, facts),
+            Extent::Unsure { .. } => merged.doubted = self.doubted_until(piece, before, facts),
             _ => {}
         }
     }
@@ -82,7 +85,7 @@ impl Collection {
     fn doubted_until(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> Time {
         let gone = piece.head.gone;
         // An earlier piece may have brought this floor. It may also be this node's own, so traces of members still count.
-        let has_floor = before.gone == gone && (before.is_partial() || piece.ends_only_seen) && !facts.is_copy();
+        let has_floor = before.gone == gone && (before.is_partial() || piece.ends_only_seen);
         // The list of the latest writes may have been cut at the key's own floor.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
@@ -111,6 +114,29 @@ impl Collection {
         let (head, sent) = (&self.head, &piece.head);
         let has_folded_first = head.base > sent.base && head.born >= sent.named;
         facts.is_copy() && !has_folded_first
+    }
+
+    /// Returns whether a piece has a part of a collection that the primary hides, and replaces that part here.
+    pub(super) fn mirrors_hidden(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
+        matches!(piece.extent, Extent::Unsure { range: Some(_) })
+            && piece.shape == self.members.shape
+            && piece.head.is_lacking()
+            && self.mirrors(piece, facts)
+    }
+
+    /// Drops the members in a range that the primary does not hold as they are here, and lacks what the primary lacks.
+    fn mirror_hidden(&mut self, piece: &Content<'_>, from: &Place, to: Option<&Place>, merged: &mut Merged) {
+        let (sent, mut others) = (by_name(piece, piece.shape), Vec::new());
+        self.members.view().visit_range(from, to, |held| {
+            if sent(&held.name).is_none_or(|sent| (sent.stamp, sent.tally) != (held.stamp, held.tally)) {
+                others.push(held.name.to_vec());
+            }
+        });
+        merged.is_regained |= !others.is_empty();
+        others.iter().for_each(|name| _ = self.members.forget(name));
+        let (head, sent) = (&mut self.head, &piece.head);
+        (head.gone, head.lost, head.copied) = (head.gone.max(sent.gone), head.lost.max(sent.lost), None);
+        sent.lacks.iter().for_each(|lacked| head.lack(lacked));
     }
 
     /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those

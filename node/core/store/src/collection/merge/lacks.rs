@@ -66,7 +66,7 @@ impl Collection {
                 may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
             }
             // The primary does not serve the collection either.
-            Extent::Partial | Extent::Unsure => facts.is_copy(),
+            Extent::Partial | Extent::Unsure { .. } => facts.is_copy(),
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
         let is_filled = || sent.named.time <= sent.lost || !facts.has_all_until(Time::ZERO.next());
@@ -123,7 +123,7 @@ impl Collection {
             return merged.is_missed |= is_served && head.resent.time <= lost && facts.is_behind_newcomer(lost);
         }
         // A write stays: a remainder takes over the source's floor. What it misses under that would pass for removed.
-        let takes_floor = head.is_partial() && piece.extent == Extent::Unsure && sent.gone > head.gone;
+        let takes_floor = head.is_partial() && piece.is_unsure() && sent.gone > head.gone;
         let is_known = sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it));
         let is_echo = is_known && sent.named <= before.named && !takes_floor;
         // Such writes have ended only members that are in doubt anyway.

@@ -36,7 +36,7 @@ impl Collection {
     ) {
         let can_vouch = piece.can_vouch();
         // A primary that has dropped its removals may have taken the removed members again. Its replica follows.
-        let takes_all = adopts || facts.is_copy() && can_vouch;
+        let takes_all = adopts || facts.is_copy() && can_vouch || self.mirrors_hidden(piece, facts);
         let (gone, changed, dropped) = if takes_all {
             (Stamp::ZERO, Stamp::ZERO, Time::ZERO)
         } else {

@@ -72,8 +72,12 @@ impl Collection {
         self.note_lost_expiry(piece, &before, facts, &mut merged);
 
         self.take_lacks(piece, &before, facts);
-        self.note_new_lacks(&known_lacks, &mut merged);
         self.take_lost(piece, &before, facts, &mut merged);
+        if self.head.is_lacking() && !adopts {
+            // Finality: a hidden collection removes no member in doubt. A copy without that write would undo it.
+            merged.unsettled.iter().filter_map(|member| member.doubted).for_each(|write| self.head.lack(write));
+        }
+        self.note_new_lacks(&known_lacks, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
         self.end_piece(piece, adopts && self.head.lacks == lacks, facts, &mut merged);
         self.merge_creation(piece, dropped, facts, &mut merged);
@@ -96,9 +100,6 @@ impl Collection {
                 self.drop_in_doubt(dropped, piece.head.gone);
                 self.head.lost = self.head.lost.max(dropped);
             }
-            if facts.is_copy() && piece.shape == self.members.shape {
-                self.restore(piece);
-            }
         } else if let Extent::Whole { to, .. } = &piece.extent {
             if to.is_none() {
                 self.take_floor(piece, adopts, facts, merged);
@@ -106,7 +107,7 @@ impl Collection {
                 self.take_early_floor(piece, facts, merged);
             }
             self.end_copy(piece, to.as_ref(), adopts, merged);
-        } else if piece.extent == Extent::Unsure && (self.head.is_partial() || facts.misses_removals(piece.head.gone)) {
+        } else if piece.is_unsure() && (self.head.is_partial() || facts.misses_removals(piece.head.gone)) {
             // Finality: a third region may still send the members that the source has removed.
             self.head.gone = self.head.gone.max(piece.head.gone);
         }

@@ -128,20 +128,21 @@ impl Facts<'_> {
             true => self.missed_ahead(stamp, gone) | self.unseen_until(gone, true),
             false => self.missed_ahead(stamp, gone),
         };
-        if self.sender.told.is_some() && self.source_has_trace(name, unseen()) {
-            return Verdict::Removed;
-        }
-        if !doubts {
-            return Verdict::Accepted;
-        }
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             // A write stays: both nodes take over the floor of a third one, and only this one gets its traces. It has
             // judged its members by those.
             let is_unknown = has_had && gone != self.gone || !self.content.ends_only_seen;
-            return if is_unknown { Verdict::Unknown } else { Verdict::Accepted };
+            return if doubts && is_unknown { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if stamp <= self.doubt_of_key(told, shape, has_had, gone) { Verdict::Unknown } else { Verdict::Accepted }
+        // Finality: the key's doubt comes first. Otherwise this node would not take over the floor, and would pass on
+        // what the source has seen without the delete that it has forgotten.
+        let is_unknown = doubts && stamp <= self.doubt_of_key(told, shape, has_had, gone);
+        match self.source_has_trace(name, unseen()) {
+            true if !is_unknown || self.content.is_emptied() => Verdict::Removed,
+            _ if is_unknown => Verdict::Unknown,
+            _ => Verdict::Accepted,
+        }
     }
 
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
