@@ -51,6 +51,7 @@ const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt")
 const ONCE_FAILED_PRESSED: &str = include_str!("../../../seeds/pressed.txt");
 const ONCE_FAILED_WARM: &str = include_str!("../../../seeds/warm.txt");
 const ONCE_FAILED_LINKED: &str = include_str!("../../../seeds/linked.txt");
+const ONCE_FAILED_WITH_NEWCOMERS: &str = include_str!("../../../seeds/newcomers.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -201,6 +202,16 @@ fn regions_keep_their_promises_with_patterns() {
         keys += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["patterns"];
     }
     println!("{keys} keys of patterns were judged");
+}
+
+#[test]
+fn regions_keep_their_promises_with_newcomers() {
+    for line in ONCE_FAILED_WITH_NEWCOMERS.lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split(' ');
+        let (seed, kind) = (words.next().unwrap().parse().unwrap(), format!("{}-newcomer", words.next().unwrap()));
+        let verdict = World::new(WorldOptions::of_kind(&kind, seed).unwrap()).run();
+        assert_eq!(verdict.err(), None, "replay: cargo run -p meridian-simulation --example sweep {seed} 0 {kind}");
+    }
 }
 
 #[test]

@@ -7,7 +7,9 @@ use node_store::{
     limits::RUN_KEYS_MAX,
 };
 
-use super::{Link, fill, node, read, replica_of, run, settle, tend, the_slot};
+use super::{
+    Link, evict, fill, members, node, read, replica_among, replica_of, run, settle, settle_and_ask, tend, the_slot,
+};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 /// Writes keys of one slot, and then deletes as many others of it. Returns the written ones.
@@ -255,4 +257,58 @@ fn region_behind_a_relay_keeps_no_value_whose_successor_the_relay_has_refused() 
     inward.flow(20);
     relay.flow(420);
     assert_ne!(run(&us, "GET {t}key", 20), ["old"]);
+}
+
+#[test]
+fn copy_gets_the_floor_of_a_collection_whose_write_was_only_named() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    run(eu, "SADD {t}k a", 1);
+    settle(&[us, eu], 2);
+    run(eu, "SADD {t}k b", 10);
+    Link::new(eu, us, 11).flow(11);
+    us.settings().set_tombstone_budget(1_000);
+    evict(us, "{t}k", 12);
+    let heir = &replica_among(us, 2);
+    Link::new(us, heir, 13).flow(13);
+    heir.begin_incarnation(origin(1, 1), at_ms(20).wall, at_ms(20).wall);
+    settle(&[heir, eu], 30);
+    let floor = |store: &Store| store.lock(store.stripe_of(Slot::of(b"t"))).floor(Slot::of(b"t"));
+    let copy = &replica_among(heir, 2);
+    Link { feed: Feed::of_slots(heir, the_slot()), ..Link::new(heir, copy, 40) }.flow(40);
+    assert!(floor(heir).time >= at_ms(10).wall);
+    assert_eq!(floor(copy), floor(heir));
+}
+
+#[test]
+fn replica_that_is_behind_leaves_no_trace_of_what_its_primary_has_evicted_behind_the_frontier() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    run(eu, "SADD {t}k a b", 1);
+    settle(&[us, eu], 2);
+    run(us, "SREM {t}k b", 10);
+    let replica = &replica_among(us, 2);
+    Link::new(us, replica, 11).flow(11);
+    settle(&[us, eu], 20);
+    evict(us, "{t}k", 30);
+    run(us, "SADD {t}k c", 31);
+    Link::new(us, replica, 32).flow(32);
+    assert_eq!([us, replica].map(|store| members(store, 32)), [["c"]; 2]);
+    assert_eq!([us, replica].map(|store| store.counters().forgotten_early), [0; 2]);
+}
+
+#[test]
+fn promoted_replica_sends_all_removals_of_a_large_hidden_collection() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let names = (0..600).map(|number| format!("m{number}")).collect::<Vec<_>>().join(" ");
+    run(eu, &format!("SADD {{t}}k kept brief {names}"), 1);
+    settle(&[us, eu], 2);
+    let heir = &replica_among(us, 2);
+    Link::new(us, heir, 5).flow(5);
+    run(eu, "SREM {t}k brief", 6);
+    settle(&[us, eu], 7);
+    run(us, &format!("SREM {{t}}k {names}"), 20);
+    evict(us, "{t}k", 21);
+    Link::new(us, heir, 22).flow(22);
+    heir.begin_incarnation(origin(1, 1), at_ms(30).wall, at_ms(30).wall);
+    let ms = settle_and_ask(&[heir, eu], 40);
+    assert_eq!(members(eu, ms), ["kept"]);
 }

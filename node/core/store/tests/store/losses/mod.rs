@@ -15,6 +15,7 @@ mod lifetimes;
 mod outages;
 mod owners;
 mod recreations;
+mod refills;
 mod relays;
 mod remainders;
 mod removals;
@@ -29,6 +30,6 @@ mod traces;
 mod unsent;
 
 use crate::support::nodes::{
-    Link, ask, evict, fill, forget_early, links, members, node, read, replica_of, run, send_all, settle,
+    Link, ask, evict, fill, forget_early, links, members, node, read, replica_among, replica_of, run, send_all, settle,
     settle_and_ask, settle_first, tend, the_slot,
 };

@@ -2,7 +2,7 @@
 
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle};
+use super::{Link, ask, evict, forget_early, members, node, replica_among, replica_of, run, send_all, settle};
 use crate::support::{
     at_ms,
     nodes::{settle_and_ask, transact},
@@ -174,19 +174,67 @@ fn relayed_write_brings_no_part_of_a_later_change_of_a_large_set() {
 fn change_that_has_overtaken_its_creation_is_not_forgotten_for_lack_of_room() {
     let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
     settle(&[us, eu, asia], 0);
-    let mut link = Link::new(eu, us, 2);
+    let (mut link, replica) = (Link::new(eu, us, 2), &replica_among(us, 3));
     link.flow(2);
     run(asia, "SADD {t}k a", 10);
     Link::new(asia, eu, 11).flow(11);
     run(eu, "SADD {t}k b", 12);
     link.flow(13);
     assert_eq!(run(us, "EXISTS {t}k", 13), [":0"]);
-    forget_early(us, 14);
-    assert_eq!(us.counters().forgotten_early, 0);
+    Link::new(us, replica, 13).flow(13);
+    for store in [us, replica] {
+        forget_early(store, 14);
+        assert_eq!(store.counters().forgotten_early, 0);
+    }
     Link::new(asia, us, 15).flow(15);
     assert_eq!(members(us, 15), ["a", "b"]);
     let ms = settle_and_ask(&[us, eu, asia], 20);
     assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["a", "b"]; 3]);
+}
+
+#[test]
+fn new_collection_that_a_relay_has_evicted_is_served_as_soon_as_it_counts_as_seen() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[us, eu, asia], 0);
+    transact(asia, &["DEL {t}k", "SADD {t}k a b"], 10);
+    Link::new(asia, eu, 11).flow(11);
+    evict(eu, "{t}k", 12);
+    send_all(eu, us, 13);
+    assert_eq!(members(us, 13), ["a", "b"]);
+}
+
+#[test]
+fn replica_keeps_an_awaited_marker_until_the_frontier_has_passed_it() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[us, eu, asia], 0);
+    let replica = &replica_among(us, 3);
+    run(eu, "SET {t}k 1", 10);
+    evict(eu, "{t}k", 10);
+    Link::new(eu, us, 11).flow(11);
+    Link::new(us, replica, 12).flow(12);
+    forget_early(replica, 13);
+    assert_eq!(replica.census().tombstones, 1);
+    settle(&[us, eu, asia], 20);
+    Link::new(us, replica, 30).flow(30);
+    replica.settings().set_frontier(us.settings().frontier());
+    (0..2).for_each(|_| (0..replica.stripes()).for_each(|index| _ = replica.lock(index).collect(100)));
+    assert_eq!((replica.census().tombstones, replica.counters().forgotten_early), (0, 0));
+}
+
+#[test]
+fn delete_that_was_forgotten_early_passes_a_region_that_held_only_a_removed_member() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "SADD {t}k removed", 1);
+    settle(&[us, eu, asia], 2);
+    run(asia, "SADD {t}k deleted", 10);
+    for (ms, line) in (20..).zip(["SADD {t}k brief", "SREM {t}k removed", "DEL {t}k", "SADD {t}k later"]) {
+        run(us, line, ms);
+        forget_early(us, ms);
+    }
+    Link::new(us, eu, 30).flow(30);
+    send_all(eu, asia, 31);
+    let ms = settle_and_ask(&[us, eu, asia], 40);
+    assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["later"]; 3]);
 }
 
 /// Returns three regions that share a set. The first and the last have each added 200 members, and sent those only to

@@ -450,3 +450,40 @@ fn members_stay_although_one_region_adds_their_writer_again_before_the_other() {
     assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "job"]; 3]);
     assert_eq!(everywhere(regions, "GET {t}n", ms), ["2"]);
 }
+
+#[test]
+fn member_of_the_absence_stays_although_it_arrives_before_a_remainder_of_its_deleted_key() {
+    let regions @ [us, eu, asia] = &regions(&["SADD {t}k deleted"]);
+    remove(regions);
+    run(asia, "SADD {t}k away", 10);
+    run(us, "DEL {t}k", 20);
+    run(us, "SET {t}other 1", 21);
+    settle(&[us, eu], 22);
+    evict(us, "{t}other", 30);
+    run(us, "SADD {t}k later", 31);
+    welcome(regions);
+    Link::new(asia, us, 70).flow(70);
+    Link::new(us, asia, 71).flow(71);
+    let ms = settle_and_ask(&regions.each_ref(), 80);
+    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["away", "later"]; 3]);
+}
+
+#[test]
+fn increments_of_the_absence_stay_although_they_arrive_before_the_floor_of_a_remainder() {
+    let regions @ [us, eu, asia] = &regions(&[]);
+    remove(regions);
+    [5, 15].into_iter().for_each(|ms| _ = run(asia, "INCR {t}k", ms));
+    run(us, "SET {t}evicted 1", 10);
+    run(us, "DEL {t}deleted", 20);
+    settle(&[us, eu], 21);
+    // The list for absent regions is given up.
+    us.settings().set_tombstone_budget(0);
+    evict(us, "{t}evicted", 25);
+    us.settings().set_tombstone_budget(usize::MAX);
+    run(us, "INCR {t}k", 30);
+    welcome(regions);
+    Link::new(asia, us, 70).flow(70);
+    Link::new(us, asia, 71).flow(71);
+    let ms = settle_and_ask(&regions.each_ref(), 80);
+    assert_eq!(everywhere(regions, "GET {t}k", ms), ["3"]);
+}
