@@ -445,7 +445,7 @@ impl Stripe {
         let (is_lost, has_older) = (lost > before.cleared.time.max(before.dropped), stored.has_any_until(lost));
         if doubt > Time::ZERO && stored.has_any_until(doubt) {
             self.drop_older(at, key, doubt.max(lost), end);
-            if is_value && is_lost && end.source == Source::Region {
+            if is_value && (is_lost && end.source == Source::Region || self.is_listed_for(key, end)) {
                 self.ask_for(slot, key, before.top, end.now);
             }
             return true;

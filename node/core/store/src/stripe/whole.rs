@@ -10,8 +10,8 @@
 //! it has [had](crate::progress::Known).
 //!
 //! Keys whose values do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never
-//! leave their region are not. If the source may only have evicted a value in doubt, the receiver asks the other regions
-//! for it.
+//! leave their region are not. If the source may only have evicted a value in doubt, or may never have got it, the
+//! receiver asks the other regions for it.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -295,7 +295,9 @@ impl Stripe {
             if end.source != Source::Original && !self.is_flushed(slot, entry) {
                 self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
-                let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
+                let may_be_evicted = stamp.time <= judge.lost && !is_withheld;
+                let may_live_on =
+                    entry.kind() != Kind::Tombstone && (may_be_evicted || self.is_listed_for(entry.key(), end));
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
@@ -326,6 +328,14 @@ impl Stripe {
             }
         }
         !gone.is_empty()
+    }
+
+    /// Returns whether a rule lists this region for a key, so that another listed one may have what the source lacks.
+    ///
+    /// A write stays: a listed region is sending a slot, and one that is not listed sends it whole meanwhile. The values
+    /// of the first are in doubt, since its `seen` has not arrived yet.
+    pub(super) fn is_listed_for(&self, key: &[u8], end: WholeEnd<'_>) -> bool {
+        end.source == Source::Region && self.prefixes.rule(key).lists(self.origin().region())
     }
 
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which

@@ -191,14 +191,12 @@ impl Collection {
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
-            let was_held = |term: &Stamp| {
-                let is_told = facts.sender.seen.is_some() || !piece.has_source();
-                piece.is_whole()
-                    && is_told
-                    && piece.head.dropped < term.time
-                    && *term <= gone
-                    && facts.source_has_seen(*term)
-            };
+            let is_told = facts.sender.seen.is_some() || !piece.has_source();
+            let is_covered =
+                |term: &Stamp| piece.is_whole() && is_told && piece.head.dropped < term.time && *term <= gone;
+            let was_held = |term: &Stamp| is_covered(term) && facts.source_has_seen(*term);
+            let is_settled =
+                || sent(&member.name).is_none() && facts.sender.told.is_some_and(|it| it.is_settled(facts.key));
             // Agreement: the source has ended this write and forgotten that, and then taken a newcomer's older one.
             let is_plain = |it: Member<'_>| it.tally.is_empty() && member.tally.is_empty();
             let is_outlived =
@@ -215,8 +213,9 @@ impl Collection {
                 match verdict {
                     Verdict::Accepted => {}
                     Verdict::Removed => removed = removed.max(Some(term)),
-                    // Only the extension of this field is unknown there, which says nothing about other members.
-                    _ if was_held(&term) => removed = removed.max(Some(term)),
+                    // A write stays: the source may have missed the extension of this field, or the last write of a
+                    // failed primary. That says nothing about other members.
+                    _ if was_held(&term) || is_covered(&term) && is_settled() => removed = removed.max(Some(term)),
                     Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                 }
             }

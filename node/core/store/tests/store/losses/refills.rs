@@ -2,7 +2,7 @@
 
 use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
-use node_store::{Feed, Intake, Store, StoreOptions};
+use node_store::{Feed, Intake, Prefixes, Rule, Scope, Store, StoreOptions};
 
 use super::{Link, members, node, replica_among, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, options, origin, region};
@@ -69,4 +69,51 @@ fn bit_that_a_former_primary_returns_stays_while_the_region_that_has_it_is_remov
     set_peer(us, true);
     let ms = settle_and_ask(&[us, eu], 40);
     assert_eq!([us, eu].map(|store| run(store, "BITCOUNT {t}k", ms)), [[":2"]; 2]);
+}
+
+#[test]
+fn listed_value_of_an_unfinished_clone_comes_again_after_the_clone_of_an_unlisted_region() {
+    let rule = Rule { regions: Some(vec![region(1), region(2)]), ..Rule::DEFAULT };
+    let prefixes = Prefixes { rules: [(&b"{t}"[..], rule)].into_iter().collect(), checksum: 7 };
+    let [former, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    let peers = [2, 3].map(region).into();
+    let us = &Store::new(&StoreOptions { origin: origin(1, 1), peers, ..options(2, 200) });
+    [former, us, eu, asia].iter().for_each(|store| store.set_prefixes(prefixes.clone()));
+    run(eu, "SADD {t}k a", 1);
+    run(eu, "SET {t}string b", 1);
+    settle(&[former, eu, asia], 2);
+    settle(&[former, eu, asia], 10_000);
+    let clone =
+        |from| Link { feed: Feed::clone_all(from, Scope::Everything, us.origin()), ..Link::new(from, us, 10_010) };
+    let mut link = clone(eu);
+    let (batch, _) = link.send(at_ms(10_010), usize::MAX);
+    let end = batch.iter().rposition(|parcel| parcel.item().key().is_some()).unwrap() + 1;
+    link.deliver(&batch[..end], at_ms(10_010), || {});
+    clone(asia).flow(10_011);
+    link.deliver(&batch[end..], at_ms(10_012), || {});
+    let ms = settle_and_ask(&[us, eu, asia], 10_020);
+    assert_eq!([members(us, ms), run(us, "GET {t}string", ms)], [["a"], ["b"]]);
+}
+
+#[test]
+fn doubt_about_the_last_write_of_a_failed_primary_costs_a_returning_region_no_other_member() {
+    let [former, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let us = &replica_among(former, 2);
+    run(former, "SADD {t}k old removed", 1);
+    settle(&[former, eu], 2);
+    Link::new(former, us, 5).flow(5);
+    run(eu, "SADD {t}k unsent", 6);
+    run(former, "SADD {t}k last", 7);
+    Link::new(former, eu, 8).flow(8);
+    us.begin_incarnation(origin(1, 1), at_ms(10).wall, at_ms(10).wall);
+    run(us, "SET {t}other 1", 11);
+    us.begin_incarnation(origin(1, 2), at_ms(12).wall, at_ms(12).wall);
+    set_peer(us, false);
+    run(us, "SREM {t}k removed", 20);
+    tend(us, 30);
+    set_peer(us, true);
+    Link::new(us, eu, 40).flow(40);
+    assert_eq!(members(eu, 40), ["old", "unsent"]);
+    let ms = settle_and_ask(&[us, eu], 50);
+    assert_eq!([us, eu].map(|store| members(store, ms)), [["old", "unsent"]; 2]);
 }
