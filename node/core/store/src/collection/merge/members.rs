@@ -10,7 +10,9 @@ use crate::{
 
 /// What holds for all members of a piece.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct Terms<'a> {
+    /// The head before the piece.
+    pub(super) before: &'a Head,
     /// A removal up to here may be forgotten.
     pub(super) gone: Stamp,
     /// See [`Facts::changed_until`].
@@ -30,6 +32,7 @@ impl Collection {
         &mut self,
         piece: &Content<'_>,
         staged: Option<Staged>,
+        before: &Head,
         adopts: bool,
         facts: &Facts<'_>,
         merged: &mut Merged,
@@ -55,7 +58,7 @@ impl Collection {
             return stamps.into_iter().for_each(|stamp| merged.note(stamp));
         }
         let is_new = self.members.view().ranks() + self.members.removed() == 0;
-        let terms = Terms { gone, changed, dropped, can_vouch, is_resent: piece.is_resent(facts), is_new };
+        let terms = Terms { before, gone, changed, dropped, can_vouch, is_resent: piece.is_resent(facts), is_new };
         match staged {
             Some(staged) if staged.has_any_until(floor) => {
                 staged.visit(|member| self.merge_member(piece, member, terms, facts, merged));
@@ -73,7 +76,7 @@ impl Collection {
         &mut self,
         piece: &Content<'_>,
         member: Member<'_>,
-        terms @ Terms { gone, changed, dropped, can_vouch, is_resent, is_new }: Terms,
+        terms @ Terms { before, gone, changed, dropped, can_vouch, is_resent, is_new }: Terms<'_>,
         facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
@@ -195,7 +198,7 @@ impl Collection {
             None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
             None if facts.has_seen(member.stamp) => false,
             None => {
-                let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], can_vouch, facts, merged);
+                let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], before, facts, merged);
                 if verdict == Verdict::Removed {
                     merged.note_removed(&member.name, member.stamp, false);
                 }
@@ -214,12 +217,12 @@ impl Collection {
 pub(super) fn judge_old(
     head: &mut Head,
     name: &[u8],
-    [value, stamp]: [Stamp; 2],
-    can_vouch: bool,
+    stamps @ [_, stamp]: [Stamp; 2],
+    before: &Head,
     facts: &Facts<'_>,
     merged: &mut Merged,
 ) -> Verdict {
-    let verdict = facts.judge_old(name, value, stamp, head, can_vouch);
+    let verdict = facts.judge_old(name, stamps, head, before);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

@@ -67,7 +67,7 @@ impl Collection {
         self.judge_held(piece, &before, facts, &mut merged);
         let is_checked = piece.shape == self.members.shape && staged.is_none() && piece.is_resent(facts);
         if piece.shape == self.members.shape {
-            self.merge_members(piece, staged, adopts, facts, &mut merged);
+            self.merge_members(piece, staged, &before, adopts, facts, &mut merged);
         }
         self.note_lost_expiry(piece, &before, facts, &mut merged);
 

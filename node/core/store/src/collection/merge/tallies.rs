@@ -18,7 +18,7 @@ struct Meeting<'a> {
     member: Member<'a>,
     sent: Tally<'a>,
     held: Tally<'a>,
-    terms: Terms,
+    terms: Terms<'a>,
     facts: &'a Facts<'a>,
 }
 
@@ -27,7 +27,7 @@ impl Collection {
     pub(super) fn merge_tally(
         &mut self,
         member: Member<'_>,
-        terms: Terms,
+        terms: Terms<'_>,
         is_kept: bool,
         facts: &Facts<'_>,
         merged: &mut Merged,
@@ -66,7 +66,7 @@ impl Collection {
     }
 }
 
-impl Terms {
+impl Terms<'_> {
     /// Returns whether a write has arrived before, and its removal may be forgotten.
     fn is_old(self, write: Stamp, facts: &Facts<'_>) -> bool {
         write <= self.gone && facts.has_seen(write)
@@ -118,10 +118,10 @@ impl Meeting<'_> {
 
     /// A `doubtful` term may only have been dropped here. A whole copy will tell.
     fn admit_to_hidden(&mut self, head: &mut Head, mut doubtful: Vec<Stamp>) -> Option<()> {
-        let Self { member, terms: Terms { gone, can_vouch, .. }, facts, .. } = *self;
+        let Self { member, terms: Terms { before, gone, can_vouch, .. }, facts, .. } = *self;
         if !facts.is_copy() {
             // As for a plain member, the floor ends no write that a returning region has made in its absence.
-            let is_accepted = |term| facts.judge_old(&member.name, term, term, head, can_vouch) == Verdict::Accepted;
+            let is_accepted = |term| facts.judge_old(&member.name, [term; 2], head, before) == Verdict::Accepted;
             doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
             // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
             match doubtful.iter().max().filter(|_| !(can_vouch && self.is_source_current())) {
@@ -144,13 +144,13 @@ impl Meeting<'_> {
     /// A `doubtful` term that has arrived before was removed here, and any other one is judged. Returns whether one
     /// counts as removed because of its trace.
     fn admit_to_served(&mut self, head: &mut Head, doubtful: &[Stamp], merged: &mut Merged) -> Option<bool> {
-        let Self { member, terms: Terms { can_vouch, .. }, facts, .. } = *self;
+        let Self { member, terms: Terms { before, .. }, facts, .. } = *self;
         let (mut is_removed, mut unknown) = (false, Vec::new());
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = self.sent.expiry_stamp().filter(|stamp| member.value.is_some() && !facts.has_seen(*stamp));
         for &term in doubtful {
             let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);
-            match news.map(|news| judge_old(head, &member.name, [term, news], can_vouch, facts, merged)) {
+            match news.map(|news| judge_old(head, &member.name, [term, news], before, facts, merged)) {
                 Some(Verdict::Lost) => return None,
                 Some(Verdict::Accepted) => {}
                 Some(Verdict::Unknown) => unknown.push(term),

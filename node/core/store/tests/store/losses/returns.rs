@@ -487,3 +487,17 @@ fn increments_of_the_absence_stay_although_they_arrive_before_the_floor_of_a_rem
     let ms = settle_and_ask(&regions.each_ref(), 80);
     assert_eq!(everywhere(regions, "GET {t}k", ms), ["3"]);
 }
+
+#[test]
+fn all_members_of_a_write_arrive_although_the_watermark_of_a_later_primary_has_passed_it() {
+    let regions @ [us, _, asia] = &regions(&["SADD {t}k a removed"]);
+    remove(regions);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    run(asia, "SADD {t}k b c", 10);
+    run(us, "SREM {t}k removed", 20);
+    forget_early(us, 21);
+    let mut link = Link::new(asia, us, 30);
+    link.deliver(&[Parcel::of(&FeedItem::Watermark { origin: origin(3, 1), time: at_ms(30).wall })], at_ms(30), || {});
+    link.flow(31);
+    assert_eq!(members(us, 31), ["a", "b", "c"]);
+}

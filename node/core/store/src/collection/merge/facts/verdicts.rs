@@ -36,9 +36,10 @@ impl Facts<'_> {
     }
 
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
-    /// all of the collection `can_vouch` for it. If the news is the extension of a field, its `value` is older.
-    pub(crate) fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, head: &Head, can_vouch: bool) -> Verdict {
-        let (&Self { here, slot, key, .. }, floor) = (self, head.gone);
+    /// all of the collection can vouch for it. If the news is the extension of a field, its `value` is older. The `head`
+    /// may already name other members of the same write, unlike the one `before` the piece.
+    pub(crate) fn judge_old(&self, name: &[u8], [value, stamp]: [Stamp; 2], head: &Head, before: &Head) -> Verdict {
+        let (&Self { here, slot, key, .. }, floor, can_vouch) = (self, head.gone, self.content.can_vouch());
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
         let is_traced = self.is_traced(name, value, head, floor, can_vouch);
         if is_vouched(floor) && !is_traced {
@@ -51,7 +52,10 @@ impl Facts<'_> {
         let (has_had, region) = (here.has_had(slot, stamp), bit(stamp.origin.region()));
         let is_ahead = stamp.time > here.seen().least_of_regions(slot, region);
         // The watermark of another primary of that region may have passed the write.
-        let was_here = !head.is_partial() && head.latest.covers(stamp) && here.is_newcomer(slot, stamp.origin.region());
+        let was_here = !head.is_partial()
+            && before.latest.covers(stamp)
+            && here.is_newcomer(slot, stamp.origin.region())
+            && stamp.time <= here.had_of(slot, stamp.origin.region());
         if has_had && stamp.origin.region() != here.origin().region() && (is_ahead || was_here) {
             // Finality: the write arrived without a watermark before its region was removed, and has ended here since.
             return Verdict::Removed;
