@@ -3,7 +3,7 @@
 use clock::{Incarnation, Origin, Time};
 use node_store::{Feed, FeedItem, Intake, OwnedItem, Polled, Scope, Seen};
 
-use super::{Link, members, node, replica_of, run, settle, the_slot};
+use super::{Link, members, node, replica_among, replica_of, run, settle, tend, the_slot};
 use crate::support::{at_ms, origin, region};
 
 #[test]
@@ -112,4 +112,25 @@ fn copy_that_arrives_again_brings_no_own_member_into_the_key_of_a_newcomer() {
     let copy: Vec<_> = copy.iter().map(OwnedItem::item).collect();
     Intake::of_region(None).sent_by(region(2)).take_change(us, &copy, &Seen::new(), at_ms(22)).unwrap();
     assert_eq!(members(us, 23), ["new"]);
+}
+
+#[test]
+fn last_write_of_a_failed_primary_that_another_region_returns_twice() {
+    let [former, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let us = &replica_among(former, 2);
+    run(former, "SADD {t}k a", 1);
+    settle(&[former, eu], 2);
+    Link::new(former, us, 5).flow(5);
+    run(former, "SADD {t}k last", 6);
+    Link::new(former, eu, 7).flow(7);
+    us.begin_incarnation(origin(1, 1), at_ms(10).wall, at_ms(10).wall);
+    let mut link = Link::new(eu, us, 20);
+    let (scan, _) = link.send(at_ms(20), usize::MAX);
+    link.deliver(&scan, at_ms(20), || {});
+    link.flow(21);
+    assert_eq!(run(us, "SREM {t}k last", 22), [":1"]);
+    us.update_matrix(|matrix| matrix.set_member(region(2), false));
+    tend(us, 30);
+    link.deliver(&scan, at_ms(31), || {});
+    assert_eq!(members(us, 31), ["a"]);
 }

@@ -71,11 +71,13 @@ impl Facts<'_> {
         is_unlisted && time <= here.seen().least_of_regions(slot, bit(origin.region()))
     }
 
-    /// Returns whether a write of the source's region comes in a scan that a later watermark of the source has overtaken.
+    /// Returns whether a write of either end's region comes in a scan that a later watermark of the source has overtaken.
     /// It has arrived before, even if it is one of the last writes of a failed primary, which no watermark names.
     fn is_repeated(&self, Stamp { time, origin }: Stamp) -> bool {
-        let is_own_scan = self.sender.is_scanning && self.sender.region == Some(origin.region());
-        is_own_scan && self.overtaken().is_some_and(|sent| time <= sent)
+        let is_of_ends = |source| [source, self.here.origin().region()].contains(&origin.region());
+        self.sender.is_scanning
+            && self.sender.region.is_some_and(is_of_ends)
+            && self.overtaken().is_some_and(|sent| time <= sent)
     }
 
     /// Returns when the source has said what it has seen, if a later watermark of the source has arrived since.
