@@ -26,7 +26,7 @@ pub(super) struct Coverage {
     owned: Option<Arc<SlotSet>>,
     /// Slots that were taken over, until the frontier has passed this time.
     taken: (SlotSet, Time),
-    /// For each slot, the frontier of the node that has last given it to this one.
+    /// For each slot, the frontier of the node that has last given it to this one; the greatest time if none has.
     of_givers: Box<[Time]>,
     /// Other regions may lack records above the first time, until the frontier has passed the second.
     unsent: (Time, Time),
@@ -113,12 +113,27 @@ impl Knowledge {
         if let Some((former, owned)) = self.coverage.owned.as_ref().zip(owned.as_ref()) {
             let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
             taken.subtract(former);
+            if self.settings.frontier() > Time::ZERO {
+                // A write stays: a replica is not told the giver's frontier. Once it is promoted, it would take its own
+                // for that of the slot, and evict changes that no other region has.
+                for slot in taken.iter() {
+                    let of_giver = &mut self.coverage.of_givers[self.slots.index(slot)];
+                    *of_giver = if *of_giver == Time::MAX { Time::ZERO } else { *of_giver };
+                }
+            }
             if !taken.is_empty() {
                 self.coverage.taken(self.settings.frontier()).into_iter().for_each(|before| taken.add(before));
                 self.coverage.taken = (taken, until);
             }
         }
         self.coverage.owned = owned;
+    }
+
+    /// Returns the frontier, or that of the giver of a slot that it is not yet about.
+    pub(crate) fn frontier_of_owned(&self) -> Time {
+        let frontier = self.settings.frontier();
+        let taken = self.coverage.taken(frontier).into_iter().flat_map(SlotSet::iter);
+        taken.map(|slot| self.coverage.of_givers[self.slots.index(slot)]).fold(frontier, Time::min)
     }
 
     /// Notes the frontier of the node that is giving a slot to this one.

@@ -39,6 +39,11 @@ impl Store {
         self.moves().gives
     }
 
+    /// Returns a frontier that also holds for the slots that have just moved here.
+    pub fn frontier_of_owned(&self) -> Time {
+        (0..self.stripes()).map(|index| self.lock(index).knowledge.frontier_of_owned()).min().unwrap_or_default()
+    }
+
     /// Notes the frontier of the node that is giving these slots to this one.
     pub fn note_giver_frontier(&self, slots: &SlotSet, frontier: Time) {
         slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).knowledge.note_giver_frontier(slot, frontier));

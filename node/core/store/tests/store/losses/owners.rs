@@ -126,6 +126,15 @@ fn report_covers_a_slot_that_its_giver_still_claims() {
 
 #[test]
 fn new_owner_that_evicts_a_counter_hides_it_in_no_region_that_is_behind_in_its_slot() {
+    evict_after_move(true);
+}
+
+#[test]
+fn new_owner_without_the_frontier_of_the_giver_hides_an_evicted_counter_in_no_region() {
+    evict_after_move(false);
+}
+
+fn evict_after_move(knows_giver: bool) {
     let (giver, taker, eu) = (primary(1, 0, 2), primary(1, 1, 2), node(2, 2, 100));
     run(&giver, "INCR {t}k", 1);
     settle(&[&giver, &eu], 2);
@@ -136,11 +145,14 @@ fn new_owner_that_evicts_a_counter_hides_it_in_no_region_that_is_behind_in_its_s
     taker.advance_frontier(at_ms(21));
     Link::new(&eu, &giver, 21).flow(21);
     move_slot(&giver, &taker, 22);
-    taker.note_giver_frontier(&the_slot(), giver.settings().frontier());
-    taker.set_owned(SlotSet::all(), 1);
-    taker.advance_frontier(at_ms(22));
+    if knows_giver {
+        taker.note_giver_frontier(&the_slot(), giver.settings().frontier());
+    }
     // The other regions are up to date in its other slots.
     taker.settings().set_frontier(at_ms(15).wall);
+    taker.set_owned(SlotSet::all(), 1);
+    taker.advance_frontier(at_ms(22));
+    assert!(taker.frontier_of_owned() <= giver.settings().frontier());
     evict(&taker, "{t}k", 23);
     announce(&taker, SlotSet::all(), &eu);
     Link::new(&taker, &eu, 24).flow(24);
