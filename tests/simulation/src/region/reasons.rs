@@ -1,6 +1,6 @@
 //! Collects the counters that give a miss its reason. A process takes its own with it when it ends.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use clock::{Origin, Stamp};
 use node_store::FeedItem;
@@ -15,8 +15,8 @@ pub(crate) struct Reasons {
     pub(crate) refused_news: u64,
     /// Whether any was while the region was behind, or was a write that only a failed primary had.
     pub(crate) has_failover_doubts: bool,
-    /// Whether a primary has continued with less data than its predecessor had, and has not caught up yet.
-    pub(crate) is_behind: bool,
+    /// When a primary has last continued with less data than its predecessor had, until the region has caught up.
+    pub(crate) behind_since: Option<Duration>,
 }
 
 /// The values that a process has refused or dropped in doubt.
@@ -60,7 +60,7 @@ impl Region {
         if let Load::Mixed { journal, .. } = &self.load
             && self.injuries.iter().any(|injury| injury.until.is_none())
         {
-            self.reasons.is_behind = true;
+            self.reasons.behind_since = Some(self.now);
             let matrix = self.processes[index].store.matrix();
             journal.cut_short.borrow_mut().extend(matrix.speakers(self.make.id).map(|(origin, _)| origin));
         }
@@ -73,7 +73,7 @@ impl Region {
         let more = counters.since(&process.counted);
         self.reasons.evicted += more.evicted;
         let doubted = more.refused_news + more.dropped_in_doubt;
-        if std::mem::take(&mut process.doubts.get_mut().has_lost_write) || self.reasons.is_behind {
+        if std::mem::take(&mut process.doubts.get_mut().has_lost_write) || self.reasons.behind_since.is_some() {
             self.reasons.has_failover_doubts |= doubted > 0;
         } else {
             self.reasons.refused_news += doubted;

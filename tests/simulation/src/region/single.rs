@@ -30,7 +30,9 @@ impl Region {
         let incarnation = ShardIncarnation::of_lone_node(self.make.id, state, now.wall);
         let is_final = self.load_snapshot(state, now);
         self.warm_starts += u64::from(is_final.is_some());
-        self.reasons.is_behind |= self.disk.is_some() && is_final != Some(true);
+        if self.disk.is_some() && is_final != Some(true) {
+            self.reasons.behind_since = Some(self.now);
+        }
         self.lead(0, incarnation, incarnation.birth);
         let process = &mut self.processes[0];
         process.store.set_owned(self.load.slots().clone(), 1);

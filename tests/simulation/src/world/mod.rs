@@ -616,8 +616,11 @@ impl World {
             region.look_at_injuries();
             (0..region.processes.len()).for_each(|index| region.count_reasons(index));
         }
-        if self.regions.iter().any(|region| region.reasons.is_behind) && self.is_linked() {
-            self.regions.iter_mut().for_each(|region| region.reasons.is_behind &= !region.is_well());
+        let behind_since = self.regions.iter().filter_map(|region| region.reasons.behind_since).max();
+        // Links may be up, and still send a slot that has just moved to its former owner.
+        if behind_since.is_some_and(|since| self.is_linked() && self.has_arrived(since)) {
+            let well = self.regions.iter_mut().filter(|region| region.is_well());
+            well.for_each(|region| region.reasons.behind_since = None);
         }
         self.forget_incarnations_early();
         self.wrong.take().map_or(Ok(()), Err)?;

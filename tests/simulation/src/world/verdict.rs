@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Returns whether each owner of slots has what all other regions had written by a time.
-    fn has_arrived(&self, written: Duration) -> bool {
+    pub(super) fn has_arrived(&self, written: Duration) -> bool {
         self.members().all(|to| {
             let owners = (0..self.regions[to].processes.len()).filter(|index| {
                 let owned = self.regions[to].processes[*index].store.owned();
