@@ -9,7 +9,8 @@
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
-//! The exceptions are a whole sum, which an eviction has kept or another region has sent, and the expiry of a field.
+//! The exceptions are a whole sum, which an eviction has kept or another region has sent, a share that a drain has
+//! taken, and the expiry of a field.
 //!
 //! So to become a remainder, a hidden collection drops its older members. While that would drop [`Unsent`] ones, it
 //! stays hidden instead.
@@ -245,6 +246,12 @@ impl Collection {
         let Self { head, members } = self;
         // The increments that an eviction has kept are all that the node had.
         if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
+            return None;
+        }
+        // A write stays: a share that a later drain has taken counts for nothing. Dropping it would take the drain along,
+        // and every share that reaches across the drain.
+        let is_drained = |member: Member<'_>| member.stamp.time > time && Tally::of(Some(member)).is_taken_until(time);
+        if !members.view().has_change(Time::ZERO, |member| member.oldest().time <= time && !is_drained(member)) {
             return None;
         }
         // A share cannot be split, and may reach into another one.

@@ -312,6 +312,14 @@ impl<'a> Tally<'a> {
         lasts.flatten().map(|last| last.time).filter(|last| *last > time).max()
     }
 
+    /// Returns whether all that has begun up to a time are shares, and drains have taken all of those.
+    pub(super) fn is_taken_until(&self, time: Time) -> bool {
+        let is_taken = |share: &Share<'_>| share.is_touched() && share.starts().next().is_none();
+        self.base.is_none_or(|base| base.stamp.time > time)
+            && self.ending.is_none_or(|ending| ending.life.time > time)
+            && self.shares.iter().all(|share| share.oldest().time > time || is_taken(share))
+    }
+
     /// Returns a stamp that no drain exceeds which has taken a state with this stamp. A drain empties the share of its
     /// own primary, so the cells there are later.
     fn drain_after(&self, taken: Stamp) -> Option<Stamp> {
