@@ -248,8 +248,8 @@ impl Collection {
         if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
             return None;
         }
-        // A write stays: a share that a later drain has taken counts for nothing. Dropping it would take the drain along,
-        // and every share that reaches across the drain.
+        // A write stays: a share that a later drain has taken counts for nothing. Dropping it would take the drain
+        // along, and every share that reaches across the drain.
         let is_drained = |member: Member<'_>| member.stamp.time > time && Tally::of(Some(member)).is_taken_until(time);
         if !members.view().has_change(Time::ZERO, |member| member.oldest().time <= time && !is_drained(member)) {
             return None;

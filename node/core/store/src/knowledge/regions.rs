@@ -24,8 +24,8 @@ impl Knowledge {
 
     /// Returns the time up to which the floor of a slot may have ended the writes of a region.
     ///
-    /// A write stays: a region returns, and its writes arrive here before it gets this slot. Nothing is forgotten behind
-    /// the frontier meanwhile, so those writes do not count.
+    /// A write stays: a region returns, and its writes arrive here before it gets this slot. Nothing is forgotten
+    /// behind the frontier meanwhile, so those writes do not count.
     pub(crate) fn had_of(&self, slot: Slot, region: RegionId) -> Time {
         if self.newcomers() & bit(region) == 0 {
             self.known_of(slot, region)

@@ -70,7 +70,8 @@ impl Stripe {
 
     /// Ends the fills and tokens in those slots where a flush is news, but loses against a later one.
     ///
-    /// A client flushes here, a reader fills a key, and a region with a slower clock flushes because that row has changed.
+    /// A client flushes here, a reader fills a key, and a region with a slower clock flushes because that row has
+    /// changed.
     fn end_fills_of_loser(&mut self, slots: &[SlotRange], flush: Flush) {
         let is_of_flush = |key: &[u8]| flush.database.is_none_or(|database| Database::split(key).0 == database);
         let own = self.slots.clone();

@@ -72,7 +72,8 @@ impl Stripe {
 
     /// Returns a collection that was hidden until its creation counted as seen, if that is so by now.
     ///
-    /// A relay evicts a new collection, and passes on all of its members. `REGION AWAIT` says yes, and the client reads.
+    /// A relay evicts a new collection, and passes on all of its members. `REGION AWAIT` says yes, and the client
+    /// reads.
     #[cold]
     pub(super) fn reveal(&mut self, at: Address, key: &[u8]) -> Option<Handle> {
         let handle = self.find(at, key)?;

@@ -332,8 +332,8 @@ impl Stripe {
 
     /// Returns whether a rule lists this region for a key, so that another listed one may have what the source lacks.
     ///
-    /// A write stays: a listed region is sending a slot, and one that is not listed sends it whole meanwhile. The values
-    /// of the first are in doubt, since its `seen` has not arrived yet.
+    /// A write stays: a listed region is sending a slot, and one that is not listed sends it whole meanwhile. The
+    /// values of the first are in doubt, since its `seen` has not arrived yet.
     pub(super) fn is_listed_for(&self, key: &[u8], end: WholeEnd<'_>) -> bool {
         end.source == Source::Region && self.prefixes.rule(key).lists(self.origin().region())
     }

@@ -41,8 +41,8 @@ impl World {
         }
     }
 
-    /// Returns what a whole copy of the fullest stripe takes. A feed sends that much in one visit, since a world has fewer
-    /// records than the limit of a visit.
+    /// Returns what a whole copy of the fullest stripe takes. A feed sends that much in one visit, since a world has
+    /// fewer records than the limit of a visit.
     fn largest_stripe_bytes(&self) -> usize {
         let processes = self.regions.iter().flat_map(|region| &region.processes);
         let bytes = |(process, stripe): (&Process, usize)| {

@@ -36,8 +36,8 @@ impl Facts<'_> {
     }
 
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
-    /// all of the collection can vouch for it. If the news is the extension of a field, its `value` is older. The `head`
-    /// may already name other members of the same write, unlike the one `before` the piece.
+    /// all of the collection can vouch for it. If the news is the extension of a field, its `value` is older. The
+    /// `head` may already name other members of the same write, unlike the one `before` the piece.
     pub(crate) fn judge_old(&self, name: &[u8], [value, stamp]: [Stamp; 2], head: &Head, before: &Head) -> Verdict {
         let (&Self { here, slot, key, .. }, floor, can_vouch) = (self, head.gone, self.content.can_vouch());
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
