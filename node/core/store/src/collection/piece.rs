@@ -62,8 +62,8 @@ pub(super) enum Extent {
     Changes,
     /// The same, but the sender may lack their removal, whatever it has seen.
     Partial,
-    /// The same, although the receiver may hold members whose removal the sender has forgotten. A replica is told
-    /// the range of which the piece has all that its primary holds.
+    /// The same, although the receiver may hold members whose removal the sender has forgotten. For a replica, the
+    /// piece has all members that the primary holds in the `range`.
     Unsure { range: Option<(Place, Option<Place>)> },
     /// All from one place to another, or to the end.
     Whole { from: Place, to: Option<Place> },

@@ -129,7 +129,7 @@ impl Knowledge {
         self.coverage.owned = owned;
     }
 
-    /// Returns the frontier, or that of the giver of a slot that it is not yet about.
+    /// Returns the frontier, lowered to that of each giver whose slots have just moved here.
     pub(crate) fn frontier_of_owned(&self) -> Time {
         let frontier = self.settings.frontier();
         let taken = self.coverage.taken(frontier).into_iter().flat_map(SlotSet::iter);
