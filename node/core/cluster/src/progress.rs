@@ -24,6 +24,8 @@ pub struct Progress {
     until: Time,
     outlived: Epoch,
     has_returned: bool,
+    /// The number of feeds of a primary that have begun here.
+    feeds: u64,
     is_leaving: bool,
     is_outdated: bool,
     unsure: SlotSet,
@@ -98,6 +100,17 @@ impl Progress {
     /// missing.
     pub const fn may_be_fed(&self) -> bool {
         self.has_returned
+    }
+
+    /// Begins a feed from the primary, and returns its number. It replaces all earlier ones.
+    pub const fn begin_feed(&mut self) -> u64 {
+        self.feeds += 1;
+        self.feeds
+    }
+
+    /// Returns whether the feed with this number is the latest.
+    pub const fn is_fed_by(&self, feed: u64) -> bool {
+        self.feeds == feed
     }
 
     /// Returns whether this node has old versions of records that its primary has restamped, and has not received all

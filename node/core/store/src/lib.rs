@@ -10,6 +10,8 @@
 //!    record held there.
 //! 5. [`Stripe::read`] finds it.
 //!
+//! A replica gets the same items, but merges nothing: it is a *mirror*, and installs what its primary holds.
+//!
 //! A stripe is a run of neighbouring slots. Each stripe has its own lock, clock and part of the log, so two workers
 //! contend only if their keys share a stripe. A lock is held for one command, never across a wait. Code that needs
 //! several locks takes them in ascending order.

@@ -19,7 +19,7 @@ pub struct Inflow {
     incarnation: Option<ShardIncarnation>,
     /// The epoch of the sender's map, from its greeting until it is told what is needed.
     waiting: Option<Epoch>,
-    /// The number of the feed of slots that move here, once it has begun.
+    /// The number of the feed from a primary or from the giver of slots, once it has begun.
     feed: Option<u64>,
     /// How many drops had begun when this node told another one of its shard what it needs.
     drops: Option<u64>,
@@ -91,6 +91,7 @@ impl Inflow {
             return Some(Need::Clone(SeenTable::new(SlotRange::ALL)));
         }
         self.drops = Some(drops.begun);
+        self.feed = (self.purpose == Purpose::Follow).then(|| host.progress().begin_feed());
         let progress = host.progress().clone();
         if let Some(incarnation) = self.incarnation.filter(|_| progress.is_outdated()) {
             store.follow_restamped(incarnation.restamping());
@@ -112,11 +113,13 @@ impl Inflow {
         is_late || self.drops.is_some_and(|before| before != drops.begun)
     }
 
-    /// Returns whether another feed has cleared what this one brought. Late items of this one would mark records as
-    /// seen that are gone.
+    /// Returns whether a later feed has begun. Late items of this one would undo those of the later one, or mark records
+    /// as seen that it has cleared.
     pub fn is_replaced(&self, mut host: impl FeedHost) -> bool {
-        let (Purpose::Move(moving), Some(feed)) = (&self.purpose, self.feed) else { return false };
-        !host.transfers().brings(self.from, moving.since, feed)
+        self.feed.is_some_and(|feed| match &self.purpose {
+            Purpose::Move(moving) => !host.transfers().brings(self.from, moving.since, feed),
+            Purpose::Follow | Purpose::Return => !host.progress().is_fed_by(feed),
+        })
     }
 
     /// Handles the [report](super::Outflow::report) in a batch.

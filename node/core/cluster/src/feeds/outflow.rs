@@ -66,6 +66,7 @@ impl Outflow {
                 // The next primary may have them, and this feed may never finish.
                 let dropped = store.drop_unseen_fills(consumer, &seen);
                 host.progress().record_unsure(&dropped);
+                store.distrust_other_regions(consumer, &mut seen);
                 seen.join_table(&self.acknowledged);
                 Feed::of_returned(store, consumer, seen)
             }
@@ -158,11 +159,11 @@ mod tests {
     use std::time::Duration;
 
     use clock::{Incarnation, Now, Origin, RegionId, Time};
-    use node_protocol::slot::{SLOTS, SlotRange};
+    use node_protocol::slot::{SLOTS, SlotRange, SlotSet};
     use node_store::{FeedItem, SeenTable, Store, StoreOptions};
 
     use super::{Drops, Outflow, Target};
-    use crate::{Assignment, Id, NodeId, Progress, Purpose, Run, ShardIncarnation, Transfers, feeds::Inflow};
+    use crate::{Assignment, Epoch, Id, NodeId, Progress, Purpose, Run, ShardIncarnation, Transfers, feeds::Inflow};
 
     #[test]
     fn replica_knows_which_writes_are_confirmed() {
@@ -187,6 +188,34 @@ mod tests {
             inflow.handle_report(&replica, &outflow.report(&primary));
             assert_eq!((replica.settings().frontier(), replica.settings().confirmed()), (start, confirmed));
         }
+    }
+
+    #[test]
+    fn feed_of_a_primary_replaces_its_earlier_one() {
+        let now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::ZERO };
+        let (node, incarnation) = (
+            NodeId(Id::from_bytes([1; Id::BYTES])),
+            ShardIncarnation::of_lone_node(RegionId::MIN, clock::State::FIRST, now.wall),
+        );
+        let origin = incarnation.origin;
+        let store = Store::new(&StoreOptions {
+            origin,
+            start: now.wall,
+            peers: vec![],
+            stripes: 1,
+            log_records: 16,
+            hash_seed: 1,
+        });
+        let assignment = Assignment::Replica { incarnation, primary: node, address: "primary".into() };
+        let (mut progress, mut transfers) = (Progress::default(), Transfers::new(node, Run(1)));
+        progress.record_returned(&SlotSet::new());
+        let inflows = [(); 2].map(|()| {
+            let mut inflow = Inflow::accept(&assignment, node, Purpose::Follow).unwrap();
+            assert!(inflow.handle_greeting(origin, Epoch::default()));
+            assert!(inflow.poll_need(&store, Drops::default(), now, (&mut progress, &mut transfers)).is_some());
+            inflow
+        });
+        assert_eq!(inflows.map(|inflow| inflow.is_replaced((&mut progress, &mut transfers))), [true, false]);
     }
 
     #[test]

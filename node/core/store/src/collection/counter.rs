@@ -8,7 +8,7 @@ use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{
-    Collection, Content, Edit, Facts, Head, Merged, Shape, Sharing, Stored,
+    Collection, Content, Edit, Head, Merged, Shape, Sharing, Stored,
     leaf::{self, Leaf, Member},
     piece::Extent,
     put_small,
@@ -70,12 +70,13 @@ impl<'a> Counter<'a> {
     }
 
     /// Merges a copy of the same counter that has all that is here, and further increments. Appends the value of the
-    /// entry to `out`, and notes the new writes in `merged`.
+    /// entry to `out`, and notes the new writes in `merged`. The way `in_general` has the same result.
     #[inline]
-    pub(crate) fn follow<'f>(
+    pub(crate) fn follow(
         &mut self,
         piece: &Content<'_>,
-        facts: impl FnOnce(&Head) -> Facts<'f>,
+        is_mirror: bool,
+        in_general: impl FnOnce(&mut Collection) -> Merged,
         out: &mut Vec<u8>,
         merged: &mut Merged,
     ) -> Option<()> {
@@ -92,10 +93,13 @@ impl<'a> Counter<'a> {
         }
         sent.latest.iter().filter(|write| head.note(*write)).for_each(|write| merged.note(write));
         (head.top, head.kept, head.late) = (sent.top, sent.kept, 0);
+        if is_mirror && head != sent {
+            return None;
+        }
         put_small(out, FRONT, head, head.greatest());
         out.extend_from_slice(piece.leaf.0);
         debug_assert!(self.is_result(member, |general| {
-            let full = general.merge(piece, &facts(&general.head.clone()));
+            let full = in_general(general);
             general.head.late = 0;
             let asks_more = full.is_regained || full.is_missed || full.wants_copy || full.conflict.is_some();
             full.stamps == merged.stamps && !asks_more

@@ -261,6 +261,40 @@ impl Head {
         Form { shape: shape as u8, lifetime: self.expiry.map(seconds) }
     }
 
+    /// Ends all of the head up to a stamp. Returns whether that is more than had ended before.
+    #[inline]
+    pub(super) fn clear(&mut self, stamp: Stamp) -> bool {
+        if stamp <= self.cleared {
+            return false;
+        }
+        (self.cleared, self.is_anew) = (stamp, false);
+        self.lacks.0.retain(|lacked| *lacked > stamp);
+        if self.base <= stamp {
+            self.base = Stamp::ZERO;
+        }
+        if self.dropped > Time::ZERO && Stamp::last_at(self.dropped) <= stamp {
+            self.dropped = Time::ZERO;
+        }
+        if self.expiry_stamp <= stamp {
+            self.end_expiry();
+        }
+        self.settle_expiry();
+        true
+    }
+
+    /// Makes a base stand for all writes up to its stamp. The expiry stays.
+    pub(super) fn fold(&mut self, base: Stamp) {
+        let (is_folded, extended, expiry) = (self.expiry_since() <= base, self.extended, self.expiry);
+        self.clear(just_under(base));
+        if is_folded {
+            self.extended = if extended > base { extended } else { Stamp::ZERO };
+            self.give_expiry(base, expiry);
+        }
+        (self.base, self.born, self.named) = (base, self.born.max(base), self.named.max(base));
+        // A node that has not seen all of those writes cannot do with later patches.
+        self.resent = self.resent.max(base);
+    }
+
     /// Takes a change of the expiry.
     pub(super) fn give_expiry(&mut self, stamp: Stamp, expiry: Option<Expiry>) {
         (self.expiry_stamp, self.expiry) = (stamp, expiry);

@@ -35,7 +35,8 @@
 //! edit      a client's write
 //! counter   a short way for increments
 //! piece     what a feed sends
-//! merge     what the receiver makes of it
+//! merge     what another region makes of it
+//! mirror    what a replica makes of it
 //! remainder writes to a collection that was dropped here
 //! unsent    changes that no other region may have
 //! staged    a copy that readers get at once
@@ -54,6 +55,7 @@ mod head;
 mod leaf;
 mod members;
 mod merge;
+pub(crate) mod mirror;
 mod name;
 mod older;
 mod order;
@@ -173,23 +175,9 @@ impl Collection {
 
     /// Ends everything up to a stamp.
     pub(crate) fn clear(&mut self, stamp: Stamp) {
-        let head = &mut self.head;
-        if stamp <= head.cleared {
-            return;
+        if self.head.clear(stamp) {
+            self.members.keep_after(stamp);
         }
-        (head.cleared, head.is_anew) = (stamp, false);
-        head.lacks.0.retain(|lacked| *lacked > stamp);
-        if head.base <= stamp {
-            head.base = Stamp::ZERO;
-        }
-        if head.dropped > Time::ZERO && Stamp::last_at(head.dropped) <= stamp {
-            head.dropped = Time::ZERO;
-        }
-        if head.expiry_stamp <= stamp {
-            head.end_expiry();
-        }
-        head.settle_expiry();
-        self.members.keep_after(stamp);
     }
 
     /// Carries out the expiry, which ends everything up to a stamp. Returns the time to live that later members need.

@@ -2,7 +2,8 @@
 
 use clock::{Stamp, Time};
 
-use super::{Collection, Content, Piece, leaf, tally::Tally};
+use super::{Collection, Content, Facts, Head, Merged, Piece, leaf, tally::Tally};
+use crate::records::Clash;
 
 impl Piece<'_> {
     /// Returns the bytes of this piece for such a node.
@@ -30,6 +31,15 @@ impl Piece<'_> {
 }
 
 impl Collection {
+    /// Notes the conflict if an older region has removed the expiry together with its last member.
+    pub(super) fn note_lost_expiry(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
+        let stamp = piece.head.expiry_stamp;
+        let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == stamp);
+        if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
+            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, facts);
+        }
+    }
+
     /// Makes the members of a piece what an older region gets of them.
     ///
     /// Agreement: a new primary drains a sum before a link has told it of that region.

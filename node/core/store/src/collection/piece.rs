@@ -10,7 +10,7 @@
 //! ```
 //! The extent is 16 more if the sender has forgotten nothing of the key early. Nodes before 0.4.0 may add 8.
 
-use std::{borrow::Cow, fmt};
+use std::{borrow::Cow, fmt, sync::LazyLock};
 
 use clock::{Stamp, Time};
 
@@ -54,6 +54,9 @@ pub(crate) struct Content<'a> {
     pub(crate) head: Head,
     pub(super) leaf: Leaf<'a>,
 }
+
+/// The members from one place to another, or to the end.
+pub(super) type Range<'p> = (&'p Place, Option<&'p Place>);
 
 /// Which members a piece has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -253,6 +256,27 @@ impl<'a> Content<'a> {
         let has_more = matches!(self.extent, Extent::Whole { to: Some(_), .. });
         self.leaf.members().any(|member| member.value.is_some() && counts(member.oldest()))
             || has_more && self.head.latest.iter().any(|write| write > self.head.cleared && counts(write))
+    }
+
+    /// Returns the range in which the piece has every live member of its sender.
+    pub(super) fn live_range(&self) -> Option<Range<'_>> {
+        static START: LazyLock<Place> = LazyLock::new(Place::default);
+        match &self.extent {
+            Extent::Whole { from, to } | Extent::Unsure { range: Some((from, to)) } => Some((from, to.as_ref())),
+            _ => self.is_small_creation().then(|| (&*START, None)),
+        }
+    }
+
+    /// Returns whether the piece has every live member of its sender.
+    pub(crate) fn is_all(&self) -> bool {
+        self.live_range().is_some_and(|(from, to)| *from == Place::default() && to.is_none())
+    }
+
+    /// Returns a search for the members, as far as the piece has this shape.
+    pub(super) fn by_name(&self, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> + use<'a> {
+        let mut sent: Vec<_> = self.leaf.members().filter(|_| self.shape == shape).collect();
+        sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        move |name| sent.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| sent[index])
     }
 
     /// Returns whether the piece is the first of a whole copy.

@@ -43,9 +43,6 @@ impl Collection {
     pub(crate) fn drop_in_doubt(&mut self, time: Time, gone: Stamp) {
         let head = &mut self.head;
         head.gone = head.gone.max(gone);
-        if time == Time::MAX {
-            return self.drop_members();
-        }
         let time = time.min(head.latest.greatest().time);
         (head.lost, head.copied) = (head.lost.max(time), None);
         self.lack_until(time);
@@ -89,10 +86,7 @@ impl Collection {
         // Finality: older removals do not show that the older part is here. Without the remainder's floor, a delete that
         // its source has forgotten would end nothing that arrives later.
         let has_older = || self.has_live_until(dropped);
-        if facts.is_copy() && dropped > self.head.dropped {
-            piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
-            self.head.lost = self.head.lost.max(dropped);
-        } else if !is_known && !facts.has_all_until(dropped) && (is_tail || !has_older()) {
+        if !is_known && !facts.has_all_until(dropped) && (is_tail || !has_older()) {
             // The older part has not come here yet, and the source may claim that it has.
             let was_served = before.born > self.head.cleared && !self.members.view().is_empty();
             if self.head.is_partial() || is_tail || !(piece.begins_copy() || was_served) {
@@ -162,11 +156,6 @@ impl Collection {
         }
         let is_remainder = head.dropped > Time::ZERO;
         merged.wants_copy |= is_remainder && merged.has_new_lack && !merged.has_adopted;
-        if facts.is_copy() {
-            // Agreement: a region sends the older part, and the primary cannot take it yet and fails before asking
-            // again. The promoted replica has to ask, or it would keep serving only the remainder.
-            return merged.wants_copy |= is_remainder && head.resent > before.resent;
-        }
         merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
@@ -215,16 +204,9 @@ impl Collection {
 
     /// Returns whether another region may serve a remainder that this node has not answered with its copy. The source has
     /// begun one and dropped that as well, or one has arrived while this collection was hidden.
-    pub(super) fn outlasts_remainder(
-        &self,
-        piece: &Content<'_>,
-        before: &Head,
-        facts: &Facts<'_>,
-        merged: &Merged,
-    ) -> bool {
+    pub(super) fn outlasts_remainder(&self, piece: &Content<'_>, before: &Head, merged: &Merged) -> bool {
         (!piece.can_vouch() && piece.head.named > before.named || before.is_lacking() && !merged.has_adopted)
             && !self.head.is_lacking()
-            && !facts.is_copy()
             && self.members.has_any_until(just_before(self.head.named.time))
     }
 
@@ -315,10 +297,7 @@ impl Head {
         });
     }
 
-    /// Stops serving a remainder, as a replica does when its primary has dropped the collection. The members stay.
-    ///
-    /// Agreement: a primary gets the older part, evicts it before its replica has it, and hands over. No region would
-    /// send that part again.
+    /// Stops serving a remainder. The members stay.
     pub(super) fn hide_remainder(&mut self) {
         self.lost = self.lost.max(std::mem::take(&mut self.dropped));
     }

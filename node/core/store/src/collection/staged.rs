@@ -106,6 +106,17 @@ impl Staged {
         }
     }
 
+    /// Returns where the next piece begins.
+    pub(super) const fn end(&self) -> &Place {
+        &self.next
+    }
+
+    /// Returns the members, for a stripe whose log has so many items, and the bounds of their stamps.
+    pub(super) fn finish(mut self, touched: u64) -> (Members, impl Iterator<Item = Stamp>) {
+        self.members.touched = touched;
+        (self.members, self.stamps.stamps.into_iter().flatten())
+    }
+
     /// Returns whether a member may have a write up to a stamp.
     pub(super) fn has_any_until(&self, stamp: Stamp) -> bool {
         self.oldest <= stamp
@@ -136,13 +147,13 @@ impl Collection {
     }
 
     /// Adds the staged members, except the `shared` ones. Those were merged one by one.
-    pub(super) fn graft(&mut self, Staged { mut members, stamps, .. }: Staged, shared: Leaf<'_>, merged: &mut Merged) {
-        members.touched = self.members.touched;
+    pub(super) fn graft(&mut self, staged: Staged, shared: Leaf<'_>, merged: &mut Merged) {
+        let (mut members, stamps) = staged.finish(self.members.touched);
         shared.members().for_each(|member| _ = members.forget(&member.name));
         let keep = |held: Unpacking<'_>| (held.for_each(|member| _ = members.set(member)), true).1;
         self.members.view().changes(&Place::default(), (Time::ZERO, 0), keep);
         self.members.become_these(members);
-        for stamp in stamps.stamps.into_iter().flatten() {
+        for stamp in stamps {
             self.head.note(stamp);
             merged.note(stamp);
         }

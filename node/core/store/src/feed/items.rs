@@ -148,9 +148,9 @@ impl Context<'_> {
         slot: Slot,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        // A copy of this node accepts the records in any case.
-        let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
-        if is_copy {
+        // A mirror takes the records in any case.
+        let is_mirror = self.scope == Scope::Everything && self.other_region().is_none();
+        if is_mirror {
             return 0;
         }
         emit(&FeedItem::SlotSeen { slot, seen: stripe.knowledge.seen_in_full(slot, self.matrix) })

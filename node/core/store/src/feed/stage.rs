@@ -5,6 +5,7 @@
 //! former state, and so does a replica that is promoted: nothing has changed in the store, and nothing counts as seen.
 
 use std::{
+    collections::BTreeMap,
     mem,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -26,8 +27,11 @@ use crate::{
 pub(super) struct Stage {
     /// The slots of its items.
     pub(super) slots: SmallVec<[Slot; 2]>,
-    items: Vec<OwnedItem>,
+    /// Its items, in their order. Those that have passed leave a gap.
+    items: Vec<Option<OwnedItem>>,
     item_bytes: usize,
+    /// The places of the items of each key.
+    places: BTreeMap<Box<[u8]>, Vec<usize>>,
     /// The copies that get more pieces, and the others.
     open: Vec<(Slot, Staged)>,
     closed: Vec<Staged>,
@@ -55,7 +59,16 @@ impl Drop for Counted {
 impl Stage {
     pub(super) fn new(store: &Store, now: Time) -> Self {
         let (slots, memory) = (SmallVec::new(), Counted(store.settings.clone(), 0));
-        Self { slots, items: Vec::new(), item_bytes: 0, open: Vec::new(), closed: Vec::new(), grown: now, memory }
+        Self {
+            slots,
+            items: Vec::new(),
+            item_bytes: 0,
+            places: BTreeMap::new(),
+            open: Vec::new(),
+            closed: Vec::new(),
+            grown: now,
+            memory,
+        }
     }
 
     /// Returns whether an item begins a copy that has to be staged.
@@ -65,31 +78,46 @@ impl Stage {
         first.is_some_and(|first| store.lock(store.stripe_of(*slot)).needs_staging(*slot, piece.key, &first))
     }
 
-    /// Takes in an item of a slot. Returns whether it also has to be applied now, because too many wait.
-    pub(super) fn take(&mut self, store: &Store, slot: Slot, item: &FeedItem<'_>, now: Time) -> bool {
+    /// Takes in an item of a slot. If too many wait, it is `passing` instead, after the earlier items of its key.
+    pub(super) fn take(
+        &mut self,
+        store: &Store,
+        slot: Slot,
+        item: &FeedItem<'_>,
+        now: Time,
+        passing: &mut Vec<OwnedItem>,
+    ) {
         let is_crowded = self.item_bytes > RUN_BYTES_MAX;
         match item {
-            FeedItem::Piece { piece, .. } if self.take_piece(store, item, (slot, piece), now) => return false,
+            FeedItem::Piece { piece, .. } if self.take_piece(store, item, (slot, piece), now) => return,
             // A scan only begins or ends when its sender has no copy to continue.
             FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => {
                 self.open.iter_mut().for_each(|(of, copy)| copy.is_given_up |= *of == slot);
                 self.close(|of, _| of == slot);
             }
             FeedItem::SlotSeen { .. } => {
-                self.items.pop_if(|last| matches!(last.item(), FeedItem::SlotSeen { slot: of, .. } if of == slot));
+                let is_replaced =
+                    |last: &OwnedItem| matches!(last.item(), FeedItem::SlotSeen { slot: of, .. } if of == slot);
+                self.items.pop_if(|last| last.as_ref().is_some_and(is_replaced));
             }
             _ => {}
         }
         let mut copies = self.open.iter().map(|(_, copy)| copy).chain(&self.closed);
-        if is_crowded && item.key().is_some_and(|key| !copies.any(|copy| copy.key() == key)) {
-            return true;
+        let owned = OwnedItem::of(item);
+        match item.key() {
+            Some(key) if is_crowded && !copies.any(|copy| copy.key() == key) => {
+                let earlier = self.places.remove(key).into_iter().flatten();
+                return passing.extend(earlier.filter_map(|place| self.items[place].take()).chain([owned]));
+            }
+            Some(key) => self.places.entry(key.into()).or_default().push(self.items.len()),
+            None if is_crowded && matches!(item, FeedItem::SlotSeen { .. }) => passing.push(owned.clone()),
+            None => {}
         }
-        let item = self.items.push_mut(OwnedItem::of(item));
-        self.item_bytes += item.bytes() + size_of::<OwnedItem>();
+        self.item_bytes += owned.bytes() + size_of::<OwnedItem>();
+        self.items.push(Some(owned));
         if !self.slots.contains(&slot) {
             self.slots.push(slot);
         }
-        is_crowded && matches!(item.item(), FeedItem::SlotSeen { .. })
     }
 
     /// Returns whether nothing is left to do with a piece.
@@ -130,6 +158,6 @@ impl Stage {
     /// Returns the items, and the copies that belong to some of them.
     pub(super) fn finish(mut self) -> (Vec<OwnedItem>, Vec<Staged>) {
         self.close(|_, _| true);
-        (self.items, self.closed)
+        (self.items.into_iter().flatten().collect(), self.closed)
     }
 }

@@ -17,7 +17,6 @@ use clock::{Incarnation, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::Knowledge;
-use crate::records::Sabotage;
 
 /// What the frontier says nothing about.
 #[derive(Debug)]
@@ -26,15 +25,15 @@ pub(super) struct Coverage {
     owned: Option<Arc<SlotSet>>,
     /// Slots that were taken over, until the frontier has passed this time.
     taken: (SlotSet, Time),
-    /// For each slot, the frontier of the node that has last given it to this one; the greatest time if none has.
-    of_givers: Box<[Time]>,
+    /// For each slot, the frontier of the node that has last given it to this one.
+    of_givers: Box<[Option<Time>]>,
     /// Other regions may lack records above the first time, until the frontier has passed the second.
     unsent: (Time, Time),
 }
 
 impl Coverage {
     pub(super) fn new(slots: &SlotRange) -> Self {
-        let of_givers = vec![Time::MAX; slots.count()].into();
+        let of_givers = vec![None; slots.count()].into();
         Self { owned: None, taken: (SlotSet::new(), Time::ZERO), of_givers, unsent: (Time::MAX, Time::ZERO) }
     }
 
@@ -60,7 +59,7 @@ impl Knowledge {
         let is_sent = || self.settings.peers() == 0 || self.coverage.is_sent(time, frontier) && self.is_covered(slot);
         let has_arrived =
             || is_sent() && time <= self.arrived(slot) && !self.is_welcoming() && !self.has_gaps_of_absent(slot);
-        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+        time <= frontier && has_arrived()
     }
 
     /// Returns a time up to which every region has seen a slot.
@@ -69,8 +68,8 @@ impl Knowledge {
             // Agreement: a newcomer brings writes under the frontier, which a third region may not have yet.
             return Time::ZERO;
         }
-        let of_giver = if self.is_covered(slot) { Time::MAX } else { self.coverage.of_givers[self.slots.index(slot)] };
-        self.settings.frontier().min(of_giver).min(self.arrived(slot))
+        let of_giver = self.coverage.of_givers[self.slots.index(slot)].filter(|_| !self.is_covered(slot));
+        of_giver.into_iter().fold(self.settings.frontier().min(self.arrived(slot)), Time::min)
     }
 
     /// Returns the time after which a third region may still bring what a collection lacks; the greatest if there is no
@@ -117,8 +116,7 @@ impl Knowledge {
                 // A write stays: a replica is not told the giver's frontier. Once it is promoted, it would take its own
                 // for that of the slot, and evict changes that no other region has.
                 for slot in taken.iter() {
-                    let of_giver = &mut self.coverage.of_givers[self.slots.index(slot)];
-                    *of_giver = if *of_giver == Time::MAX { Time::ZERO } else { *of_giver };
+                    self.coverage.of_givers[self.slots.index(slot)].get_or_insert(Time::ZERO);
                 }
             }
             if !taken.is_empty() {
@@ -133,12 +131,12 @@ impl Knowledge {
     pub(crate) fn frontier_of_owned(&self) -> Time {
         let frontier = self.settings.frontier();
         let taken = self.coverage.taken(frontier).into_iter().flat_map(SlotSet::iter);
-        taken.map(|slot| self.coverage.of_givers[self.slots.index(slot)]).fold(frontier, Time::min)
+        taken.filter_map(|slot| self.coverage.of_givers[self.slots.index(slot)]).fold(frontier, Time::min)
     }
 
     /// Notes the frontier of the node that is giving a slot to this one.
     pub(crate) fn note_giver_frontier(&mut self, slot: Slot, frontier: Time) {
-        self.coverage.of_givers[self.slots.index(slot)] = frontier;
+        self.coverage.of_givers[self.slots.index(slot)] = Some(frontier);
     }
 
     /// Returns whether the frontier has passed the latest change of any primary, and so speaks for all present ones.

@@ -128,9 +128,9 @@ impl Knowledge {
     }
 
     /// Takes over how far another node has had the absent regions in a slot. A region that only the other node does not
-    /// know yet may still be sending, so that counts only for a node that `is_copy`.
-    pub(crate) fn inherit_absent(&mut self, slot: Slot, known: &Known, is_copy: bool) {
-        let regions = if is_copy { u64::MAX } else { self.settings.former_peers() | !self.members() };
+    /// know yet may still be sending, so that counts only for a node that `is_mirror`.
+    pub(crate) fn inherit_absent(&mut self, slot: Slot, known: &Known, is_mirror: bool) {
+        let regions = if is_mirror { u64::MAX } else { self.settings.former_peers() | !self.members() };
         for (region, time) in known.absent().filter(|(region, _)| regions & bit(*region) != 0) {
             self.absent.advance_slot(slot, all_of(region), time);
         }
@@ -157,12 +157,12 @@ impl Knowledge {
             self.former_base = self.former_base.max(self.seen.base_maximum());
             self.seen.withdraw_base();
         }
-        for (region, slot) in
-            regions_in(first).flat_map(|region| self.slots.iter().map(move |slot| (region, slot))).collect::<Vec<_>>()
-        {
-            let had = self.known_of(slot, region);
-            if had > Time::ZERO {
-                self.absent.advance_slot(slot, all_of(region), had);
+        for region in regions_in(first) {
+            for slot in self.slots.iter() {
+                let had = self.known_of(slot, region);
+                if had > Time::ZERO {
+                    self.absent.advance_slot(slot, all_of(region), had);
+                }
             }
         }
     }

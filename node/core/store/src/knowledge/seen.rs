@@ -73,8 +73,8 @@ impl Knowledge {
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
     pub(crate) fn arrived(&self, slot: Slot) -> Time {
         let own = self.origin();
-        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
-        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
+        let is_mirror = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
+        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_mirror) << own.region().number())
     }
 
     /// Returns a time up to which no further write to a slot will arrive.

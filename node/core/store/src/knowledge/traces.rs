@@ -7,7 +7,7 @@ use node_protocol::slot::Slot;
 
 use super::Knowledge;
 use crate::{
-    progress::{Form, Told, Trace, Traces, Untraced},
+    progress::{Forgotten, Form, Told, Trace, Traces, Untraced},
     records::{Sabotage, bit},
 };
 
@@ -102,22 +102,40 @@ impl Knowledge {
         self.shrink_traces();
     }
 
-    /// Takes over the traces of another node, and its list if this node `is_copy`. Otherwise only the traces of the
-    /// regions count of which writes are `missed` here, with one bit for each id. Returns whether any trace was new.
+    /// Takes over all that the original of a mirror has `forgotten` under its `floor`.
+    pub(crate) fn copy_forgotten(&mut self, slot: Slot, forgotten: &Forgotten, told: Option<&Told>, floor: Stamp) {
+        self.inherit(slot, forgotten, floor.time);
+        match told {
+            Some(told) => self.copy_traces(slot, told),
+            None => self.inherit_untraced(slot, forgotten, floor),
+        }
+    }
+
+    /// Takes over the traces and the list of the original of a mirror.
+    pub(crate) fn copy_traces(&mut self, slot: Slot, told: &Told) {
+        self.inherit_list(slot, told);
+        if !told.traces.is_empty() {
+            self.settings.note_copied_traces();
+        }
+        self.join_traces(slot, told, u64::MAX);
+    }
+
+    /// Takes over another node's traces of the regions of which writes are `missed` here, with one bit for each id.
+    /// Returns whether any trace was new.
     ///
     /// A write stays: a relay evicts the changes of two regions, and forgets that. If both took over its traces, each
     /// would take the key for deleted by the other.
-    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told, is_copy: bool, missed: u64) -> bool {
-        if is_copy {
-            self.inherit_list(slot, told);
-        } else {
-            self.floor_mut(slot).note_untraced(told.untraced.stamp);
-        }
+    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told, missed: u64) -> bool {
+        self.floor_mut(slot).note_untraced(told.untraced.stamp);
+        self.join_traces(slot, told, missed)
+    }
+
+    fn join_traces(&mut self, slot: Slot, told: &Told, regions: u64) -> bool {
         self.note_untraced_early(slot, told.untraced.early);
         if told.traces.is_empty() {
             return false;
         }
-        let is_new = self.change_traces(slot, |held| held.join(&told.traces, if is_copy { u64::MAX } else { missed }));
+        let is_new = self.change_traces(slot, |held| held.join(&told.traces, regions));
         self.shrink_traces();
         is_new
     }

@@ -12,7 +12,7 @@ use node_protocol::slot::SlotSet;
 use super::Store;
 use crate::{
     memory::Entry,
-    progress::{SeenTable, all_of},
+    progress::{Seen, SeenTable, all_of},
 };
 
 /// For calls that must not advance the clocks of the stripes.
@@ -55,6 +55,19 @@ impl Store {
         slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).resends.add(slot, now));
     }
 
+    /// Lowers what a `primary` has `seen` to the frontier of this replica, where that has missed an incarnation. The
+    /// primary may have got later writes only as markers, from a region that has evicted them or may not have them.
+    pub fn distrust_other_regions(&self, primary: Origin, seen: &mut SeenTable) {
+        let frontier = self.settings.frontier();
+        for slot in self.owned_or_all().iter() {
+            let there = seen.of(slot);
+            if has_missed_incarnation(&self.lock(self.stripe_of(slot)).seen().of(slot), primary, &there) {
+                seen.clear(slot);
+                seen.join(slot, &there.with(|of, time| Some(if of == primary { time } else { time.min(frontier) })));
+            }
+        }
+    }
+
     /// Drops the fills that a `primary` has not `seen`. Returns their slots.
     ///
     /// A primary corrects `seen` only for its predecessor. So after an incarnation that this replica has missed, all
@@ -68,11 +81,7 @@ impl Store {
             }
             let (there, newest) = (seen.of(slot), stripe.table(slot).newest);
             let here = stripe.seen().of(slot);
-            let has_missed_one = there.iter().any(|(origin, time)| {
-                let is_former =
-                    origin.region() == primary.region() && ![primary, all_of(origin.region())].contains(&origin);
-                is_former && time > there.base() && here.at(origin) <= here.base()
-            });
+            let has_missed_one = has_missed_incarnation(&here, primary, &there);
             let is_unseen = |entry: Entry<'_>| {
                 entry.is_fill() && (has_missed_one || entry.stamp().time > there.at(entry.stamp().origin))
             };
@@ -87,4 +96,12 @@ impl Store {
         }
         slots
     }
+}
+
+/// Returns whether a `primary` has seen a predecessor `there` that a replica has not seen `here`.
+fn has_missed_incarnation(here: &Seen, primary: Origin, there: &Seen) -> bool {
+    there.iter().any(|(origin, time)| {
+        let is_former = origin.region() == primary.region() && ![primary, all_of(origin.region())].contains(&origin);
+        is_former && time > there.base() && here.at(origin) <= here.base()
+    })
 }

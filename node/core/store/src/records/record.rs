@@ -2,8 +2,8 @@
 //!
 //! A record is a *state*, never an operation: it says what a key is as of a stamp. INCR becomes the new value, DEL a
 //! tombstone. So a record may be applied twice, late or in any order, and the result is the same: [`merge`] keeps the
-//! greater record, and the greatest of a set does not depend on the order of comparison. Local writes, replica traffic,
-//! other regions, slot moves and repair all use this one function, and the stamp alone decides.
+//! greater record, and the greatest of a set does not depend on the order of comparison. Local writes, other regions,
+//! returned records and repair all use this one function, and the stamp alone decides. A replica installs the result.
 //!
 //! There are three states. A *value* is what a client sees. A *tombstone* is a delete: it must outlive the older values
 //! that are still in transit. An *evicted* marker stands where this region dropped a value for local reasons (memory,

@@ -30,8 +30,6 @@ pub enum Sabotage {
     SkipOverwritten,
     /// A slot that arrives whole drops all unsent entries under the floor, whatever this node has seen.
     DoubtsAll,
-    /// A slot forgets at the frontier of its node, and refuses what arrives under that floor.
-    ForgetsWhileCopied,
     /// Of two creations of a collection at once, the later replaces the earlier.
     OneCreationWins,
     /// Removing the last member deletes the key.

@@ -106,19 +106,7 @@ impl Stripe {
         }
         self.disturb_fill(at, record.key, record.stamp, outcome);
         match outcome {
-            Outcome::Applied => {
-                let is_regained = !self.knowledge.is_news(at.slot, record.stamp)
-                    || record.stamp.origin == self.origin()
-                    || self.knowledge.is_under_former_base(record.stamp)
-                    || self.lacks.contains(at.slot, record.key);
-                self.install(at, found, record, now)?;
-                if let State::Value { bytes, .. } = record.state {
-                    self.compress_written(at, record.key, bytes);
-                }
-                if is_regained && record.state != State::Evicted {
-                    self.note_regained(at, now);
-                }
-            }
+            Outcome::Applied => self.install_arrived(at, found, record, now)?,
             Outcome::Refused => {
                 let is_news = !self.knowledge.has_seen(at.slot, record.stamp);
                 let is_value = match record.state {
@@ -131,6 +119,29 @@ impl Stripe {
             Outcome::Stale => {}
         }
         Ok(outcome)
+    }
+
+    /// Installs a record of another node. The mirrors of this one are sent it even if they count it as seen.
+    #[inline]
+    pub(super) fn install_arrived(
+        &mut self,
+        at: Address,
+        found: Option<Handle>,
+        record: &Record<'_>,
+        now: Time,
+    ) -> Result<(), HeapFull> {
+        let is_regained = !self.knowledge.is_news(at.slot, record.stamp)
+            || record.stamp.origin == self.origin()
+            || self.knowledge.is_under_former_base(record.stamp)
+            || self.lacks.contains(at.slot, record.key);
+        self.install(at, found, record, now)?;
+        if let State::Value { bytes, .. } = record.state {
+            self.compress_written(at, record.key, bytes);
+        }
+        if is_regained && record.state != State::Evicted {
+            self.note_regained(at, now);
+        }
+        Ok(())
     }
 
     /// Merges a part into the life that it belongs to.

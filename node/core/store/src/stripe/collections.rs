@@ -13,6 +13,7 @@ use super::{Stripe, shelf::Account};
 use crate::{
     collection::{Collection, Edit, Expiries, Head, Shape, Sharing, Stored, View},
     eviction::access,
+    limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item, entry},
     records::{Address, Expiry, Kind, Reach, Record, Sabotage, State},
 };
@@ -26,6 +27,13 @@ pub(super) struct Open {
     number: Option<u32>,
     /// What its removed members counted for, in bytes.
     removed_bytes: usize,
+}
+
+impl Open {
+    /// Notes that the items of a piece come next in the log.
+    pub(super) const fn expect_piece(&mut self) {
+        self.collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
+    }
 }
 
 /// Why a collection was not changed.
@@ -271,10 +279,16 @@ impl Stripe {
         };
         let removed_bytes = collection.members.removed_bytes();
         collection.members.touched = self.log_end();
+        self.clear_flushed(slot, key, &mut collection);
+        Open { collection, found, number, removed_bytes }
+    }
+
+    /// Ends what a flush has ended of a collection.
+    #[inline(always)]
+    pub(super) fn clear_flushed(&self, slot: Slot, key: &[u8], collection: &mut Collection) {
         if self.table(slot).flushed > Time::ZERO {
             collection.clear(self.flushes.stamp(slot, key));
         }
-        Open { collection, found, number, removed_bytes }
     }
 
     fn load_small(&mut self, slot: Slot, key: &[u8], found: Option<Handle>) -> Box<Collection> {

@@ -5,7 +5,8 @@ use clock::Time;
 
 use super::{Stripe, arrival::Arrival};
 use crate::{
-    collection::{Counter, Head, Merged, Shape},
+    collection::{Collection, Counter, Head, Merged, Shape},
+    knowledge::Source,
     memory::{Entry, Handle, HeapFull},
     records::{Address, Kind, Outcome, Record, Sabotage, State},
     types::sum::Amount,
@@ -54,8 +55,16 @@ impl Stripe {
             && !self.settings.is_sabotaged(Sabotage::OneCreationWins);
         let mut value = is_usual.then(|| self.take_buffer())?;
         let (mut head, mut merged) = (Head::EMPTY, Merged::default());
+        let is_mirror = arrival.sender.source == Source::Original;
         let followed = self.counter(at, handle, &mut head).and_then(|mut counter| {
-            counter.follow(content, |head| arrival.facts(self, head, false), &mut value, &mut merged)
+            let in_general = |it: &mut Collection| {
+                if is_mirror {
+                    it.mirror(content, None)
+                } else {
+                    it.merge(content, &arrival.facts(self, &it.head, false))
+                }
+            };
+            counter.follow(content, is_mirror, in_general, &mut value, &mut merged)
         });
         let stored = followed.map(|()| {
             self.disturb_fill(at, key, arrival.written(), Outcome::Applied);

@@ -41,7 +41,7 @@ impl Before {
 }
 
 impl Stripe {
-    /// Stores a collection after a merge, if that has changed it.
+    /// Decides what a primary serves of a merged collection, and what it corrects in other regions. Then stores it.
     pub(super) fn finish_merge(
         &mut self,
         arrival @ &Arrival { at, key, content, now, .. }: &Arrival<'_>,
@@ -68,10 +68,22 @@ impl Stripe {
             let head = &collection.head;
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
-        merged.is_regained_at_once |= self.may_copies_lack(collection, before, merged, now);
+        merged.is_regained_at_once |= self.may_mirrors_lack(collection, before, merged, now);
         if self.knowledge.may_stamp(at.slot) {
             self.correct_others(arrival, collection, before, merged);
         }
+        self.store_merged(arrival, open, before, merged)
+    }
+
+    /// Stores and logs a collection that has taken a piece, if that has changed it.
+    pub(super) fn store_merged(
+        &mut self,
+        arrival @ &Arrival { at, key, content, now, .. }: &Arrival<'_>,
+        mut open: Open,
+        before: &Before,
+        merged: &mut Merged,
+    ) -> Result<Outcome, HeapFull> {
+        let collection = &mut *open.collection;
         if merged.wants_copy {
             self.ask_for(at.slot, key, collection.head.top, now);
         }
@@ -105,9 +117,15 @@ impl Stripe {
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
-    /// Returns whether the nodes that copy this one may have dropped a collection that is served here now. They cannot
+    /// Returns whether the mirrors of this node may have dropped a collection that is served here now. They cannot
     /// ask for it.
-    fn may_copies_lack(&self, collection: &Collection, before: &Before, merged: &Merged, now: Time) -> bool {
+    pub(super) fn may_mirrors_lack(
+        &self,
+        collection: &Collection,
+        before: &Before,
+        merged: &Merged,
+        now: Time,
+    ) -> bool {
         let head = &collection.head;
         let is_kept_longer = || {
             has_passed(before.expiry, now) && !has_passed(head.expiry, now)

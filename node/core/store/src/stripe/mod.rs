@@ -33,6 +33,7 @@ pub(super) mod lacks;
 mod large;
 mod lookup;
 mod merged;
+mod mirror;
 mod older;
 mod pieces;
 mod progress;

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     collection::{Collection, Content, Head, Shape, Staged, Stored},
     knowledge::{Sender, Source},
-    limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
     progress::{Known, Seen, Trace},
     records::{Address, Clash, Kind, Outcome, Record, Sabotage, State},
@@ -65,6 +64,7 @@ impl Stripe {
                 let may_be_anew = is_awaited && head.cleared < head.born && head.born <= sent.gone;
                 sent.cleared > head.cleared
                     || sent.dropped != head.dropped
+                    || sent.base < head.base
                     || may_be_anew
                     || sent.resent > head.resent && first.is_drained()
             }
@@ -85,13 +85,6 @@ impl Stripe {
         self.drop_flushed(at);
         if sender.region.is_some() {
             self.knowledge.close_absences(u64::MAX);
-        }
-        if sender.source == Source::Original && content.head.is_lacking() {
-            // The primary has dropped what had expired. This piece may bring another expiry, or none.
-            _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
-        }
-        if sender.source == Source::Original && content.head.is_partial() && !content.ends_only_seen {
-            self.forget_as_primary(at, key, &content.head);
         }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
         if let Some(followed) = found.filter(|_| staged.is_none()).and_then(|held| self.follow_counter(&arrival, held))
@@ -118,28 +111,13 @@ impl Stripe {
             let is_behind = sender.told.is_none() && facts.is_behind(collection.head.gone.time);
             self.note_raised_floor(&arrival, collection.head.gone, is_behind);
             // The floor of a copy with more pieces needs its traces before the slot ends.
-            let told = sender.told.filter(|_| merged.is_copying && sender.source != Source::Original);
-            if told.is_some_and(|told| self.knowledge.inherit_traces(at.slot, told, false, 0)) {
+            let told = sender.told.filter(|_| merged.is_copying);
+            if told.is_some_and(|told| self.knowledge.inherit_traces(at.slot, told, 0)) {
                 self.log_reset(at.slot);
             }
         }
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         self.finish_merge(&arrival, open, &before, &mut merged)
-    }
-
-    /// Forgets a collection with unsent changes, if the head that the primary has `sent` shows that it has forgotten
-    /// them early.
-    ///
-    /// A write stays: if the replica only dropped them, it would note that they are missing. Once it is promoted and
-    /// forgets the key, that would count as a delete.
-    #[cold]
-    fn forget_as_primary(&mut self, at: Address, key: &[u8], sent: &Head) {
-        let is_forgotten = |handle: &Handle| {
-            let (held, until) = (Entry::at(&self.heap, *handle), sent.gone.time.min(sent.dropped.max(sent.lost)));
-            let has_unsent = |stored: Stored<'_>| stored.head().has_unsent(self.unsent_in(at.slot));
-            self.stored(held).is_some_and(|stored| stored.head().written().time <= until && has_unsent(stored))
-        };
-        self.find(at, key).filter(is_forgotten).into_iter().for_each(|handle| self.forget(at.slot, handle));
     }
 
     /// Returns whether a later write or a flush has ended all that a piece has. `found` is the entry of its key.
@@ -178,7 +156,8 @@ impl Stripe {
         if content.shape.is_string() {
             self.begin_string(&mut open, content.shape);
         }
-        let Collection { head, members } = &mut *open.collection;
+        open.expect_piece();
+        let head = &mut open.collection.head;
         if found.is_none() {
             // A remainder is older than the write that has named it. Mere changes do not show that it was one.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
@@ -202,17 +181,10 @@ impl Stripe {
                     head.gone = Stamp::ZERO;
                 }
             }
-            if sender.source == Source::Original && content.is_unsure() {
-                // A write stays: a replica forgets an evicted key before its primary, and gets it again. With the floor
-                // of its own slot, it would put the members in doubt elsewhere once it is promoted.
-                head.gone = head.gone.min(content.head.gone);
-            }
             if content.head.named <= head.gone && self.may_live_on(arrival) {
                 head.lost = head.lost.max(head.gone.time);
             }
         }
-        // The items of this piece come next in the log.
-        members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         open
     }
 
@@ -245,10 +217,10 @@ impl Stripe {
             // A trace of what all regions have seen would only spread doubt. A scan within the region would have brought
             // the traces, which that of an older region does not.
             self.knowledge.note_untraced(at.slot, gone);
-        } else if is_behind && sender.source != Source::Original {
+        } else if is_behind {
             self.knowledge.add_traces(at.slot, &[Trace::of_key(key)], gone);
         } else if sender.source != Source::Region && content.ends_only_seen {
-            // Finality: a replica takes over `gone` from its primary, is promoted, and a removed region returns. Unless
+            // Finality: a primary takes over `gone` from a replica, and a removed region returns. Unless
             // the slot notes the key as forgotten, the returning region keeps members that have ended.
             self.knowledge.note_settled(
                 at.slot,
@@ -414,18 +386,17 @@ impl Stripe {
     /// Drops the members of a collection up to a time in doubt. The later ones are served and sent as a remainder.
     fn drop_older(&mut self, at: Address, key: &[u8], until: Time, end: WholeEnd<'_>) {
         let Some(held) = self.find(at, key).map(|handle| Entry::at(&self.heap, handle)) else { return };
-        let (is_value, newest, is_copy) = (held.kind() == Kind::Value, held.stamp(), end.source == Source::Original);
+        let (is_value, newest) = (held.kind() == Kind::Value, held.stamp());
         let serves = end.source == Source::Region && self.fetches(key, end.now) && self.knowledge.may_stamp(at.slot);
         let stamp = serves.then(|| self.issue(at.slot, newest, Time::ZERO));
         self.change_collection(at, key, |collection| {
-            collection.drop_in_doubt(if is_copy { Time::MAX } else { until }, end.floor);
+            collection.drop_in_doubt(until, end.floor);
             if let Some(stamp) = stamp.filter(|_| collection.serve_rest()) {
                 collection.resend(stamp);
             }
         });
         stamp.into_iter().for_each(|stamp| self.log_change(at.slot, Item::key(at.slot, at.hash, stamp)));
-        // A replica only follows its primary, which has counted the drop.
-        self.counters.dropped_in_doubt += u64::from(is_value && !is_copy);
+        self.counters.dropped_in_doubt += u64::from(is_value);
     }
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.

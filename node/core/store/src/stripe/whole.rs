@@ -3,7 +3,7 @@
 //! A source that has forgotten a delete cannot send it. It sends all its keys and its floor instead, and the receiver
 //! drops the older values that are missing among them.
 //!
-//! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
+//! A [mirror](super::mirror) drops all of those. Any other receiver has values of
 //! its own that the source has evicted, or was never allowed to have. So it drops only what is in
 //! [doubt](crate::progress::doubt), and nothing at all if it has seen everything that the source has forgotten. What the
 //! source has forgotten early concerns only the keys of which it has sent traces. The rest concerns only the writes that
@@ -15,7 +15,6 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
-    mem,
     time::Duration,
 };
 
@@ -63,6 +62,14 @@ pub(crate) struct WholeEnd<'a> {
     pub(crate) now: Time,
 }
 
+impl WholeEnd<'_> {
+    /// Returns what counts of all that the source has `forgotten`. Under other rules, any key may have been withheld.
+    pub(super) fn counted(self, forgotten: Forgotten) -> Forgotten {
+        let time = self.floor.time;
+        if self.rules_agree { forgotten } else { Forgotten { withheld: time, withheld_early: time, ..forgotten } }
+    }
+}
+
 /// The times up to which entries are in doubt; zero where none is.
 #[derive(Clone, Copy)]
 struct Doubts {
@@ -89,8 +96,6 @@ struct Judge<'a> {
     changed: BTreeSet<Box<[u8]>>,
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
     known: &'a Known,
-    /// Whether this node mirrors the source: as a replica, the new owner of the slot, or the loader of a snapshot.
-    is_copy: bool,
     /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
     /// The source may only have evicted values up to this time, so another region may still have them.
@@ -115,7 +120,6 @@ impl Judge<'_> {
     /// Returns the time up to which the source may have ended the writes of a region to a key.
     fn limit(&self, key: &[u8], region: RegionId) -> Time {
         match (self.untraced, self.without_trace(key)) {
-            _ if self.is_copy => Time::MAX,
             (Some(_), None) => Time::MAX,
             (_, untraced) => self.known.of(region).max(untraced.map_or(Time::ZERO, |(told, _)| told.untraced.early)),
         }
@@ -125,13 +129,13 @@ impl Judge<'_> {
 impl Stripe {
     /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
     pub(crate) fn finish_whole(&mut self, slot: Slot, whole: &Whole, end: WholeEnd<'_>, matrix: &Matrix) {
-        let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
-        let mut forgotten = whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen));
-        if !end.rules_agree {
-            (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
+        if end.source == Source::Original {
+            return self.mirror_whole(slot, whole, end);
         }
+        let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
+        let forgotten = end.counted(whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen)));
         let doubts_at = |forgotten: &Forgotten, has: &Seen| {
-            if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
+            if self.settings.is_sabotaged(Sabotage::DoubtsAll) {
                 return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
             }
             let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
@@ -147,7 +151,7 @@ impl Stripe {
         };
         let guessed = Known::of_regions(if end.told.is_some() { 0 } else { forgotten.regions });
         let unseen = [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
-            .map(|until| if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has, until) });
+            .map(|until| forgotten.unseen_regions(&has, until));
         let judge = Judge {
             others: doubts_at(&forgotten, &has),
             own: doubts_at(&forgotten, &has_for_own),
@@ -155,7 +159,6 @@ impl Stripe {
             unseen,
             changed: self.changed_at_source(slot, &whole.kept, end, unseen),
             known: end.told.map_or(&guessed, |told| &told.known),
-            is_copy: source == Source::Original,
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
@@ -166,13 +169,7 @@ impl Stripe {
         if let Some(told) = end.told.filter(|_| !end.is_preliminary) {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
-        if source == Source::Original {
-            // Agreement: a move starts again, and brings a value of which the replicas have kept the marker.
-            has_changed |= mem::take(&mut self.table_mut(slot).has_early_drops);
-            if self.fills.are_used() {
-                self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
-            }
-        } else if doubts.fills > Time::ZERO {
+        if doubts.fills > Time::ZERO {
             // The readers of a slot that has started empty have all come after what other regions have forgotten.
             let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
@@ -187,21 +184,12 @@ impl Stripe {
             let before = self.knowledge.forgotten(slot);
             self.knowledge.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
-            has_changed |= source != Source::Original && self.knowledge.forgotten(slot) != before;
+            has_changed |= self.knowledge.forgotten(slot) != before;
             match end.told {
-                Some(told) => {
-                    has_changed |= self.knowledge.inherit_traces(slot, told, judge.is_copy, unseen[0]) && !judge.is_copy
-                }
+                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, unseen[0]),
                 None => self.knowledge.inherit_untraced(slot, &forgotten, floor),
             }
-            if floor > self.floor(slot) {
-                has_changed = true;
-                self.table_mut(slot).raise_floor(floor);
-                let table = self.table_mut(slot);
-                table.newest = table.newest.max(floor.time);
-                // The source may have forgotten records before all regions had seen them.
-                table.has_early_drops = true;
-            }
+            has_changed |= self.inherit_floor(slot, floor);
         }
         if has_changed {
             // A consumer that follows this node in everything must drop those records as well.
@@ -209,10 +197,29 @@ impl Stripe {
         }
     }
 
+    /// Raises the floor of a slot to that of its source. Returns whether that is higher.
+    pub(super) fn inherit_floor(&mut self, slot: Slot, floor: Stamp) -> bool {
+        let table = self.table_mut(slot);
+        let is_higher = floor > table.floor;
+        if is_higher {
+            table.raise_floor(floor);
+            table.newest = table.newest.max(floor.time);
+            // The source may have forgotten records before all regions had seen them.
+            table.has_early_drops = true;
+        }
+        is_higher
+    }
+
+    /// Notes that the source of a whole slot may have dropped values up to a time, which have not come here.
+    pub(super) fn note_lost_at_source(&mut self, slot: Slot, end: WholeEnd<'_>, lost: Time) {
+        self.knowledge.note_lost(slot, lost, true);
+        self.knowledge.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
+    }
+
     /// Returns the keys of the collections that the source has only changed and forgotten, by writes of the `unseen`
     /// regions.
     fn changed_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
-        let told = end.told.filter(|told| told.traces.may_have_members() && end.source != Source::Original);
+        let told = end.told.filter(|told| told.traces.may_have_members());
         let Some(Told { traces, .. }) = told else { return BTreeSet::new() };
         let is_changed = |entry: &Entry<'_>| {
             let key = Trace::of_key(entry.key());
@@ -226,17 +233,15 @@ impl Stripe {
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
-        let is_copy = source == Source::Original;
-        self.knowledge.inherit_absent(slot, &told.known, is_copy);
+        self.knowledge.inherit_absent(slot, &told.known, source == Source::Original);
+        if source == Source::Original {
+            return self.knowledge.copy_traces(slot, told);
+        }
         let has_missed = |(origin, time): (Origin, Time)| {
             origin != self.origin() && self.seen().at(slot, origin) < time.min(told.early_until(origin.region()))
         };
-        if is_copy && !told.traces.is_empty() {
-            self.settings.note_copied_traces();
-        }
         let missed = regions_of(seen.iter().filter(|it| has_missed(*it)).map(|(origin, _)| origin));
-        let is_needed = is_copy || missed != 0;
-        if is_needed && self.knowledge.inherit_traces(slot, told, is_copy, missed) && !is_copy {
+        if missed != 0 && self.knowledge.inherit_traces(slot, told, missed) {
             self.log_reset(slot);
         }
     }
@@ -273,9 +278,7 @@ impl Stripe {
         (is_partial && (has_none || !self.prefixes.rule(entry.key()).is_withheld())).then(until)
     }
 
-    /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
-    /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
-    /// were any.
+    /// Drops the records in doubt that the source did not send. Returns whether there were any.
     fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>) -> bool {
         // A write stays: a hidden collection without members under the floor holds nothing that may be deleted.
         // Dropping it would leave a trace, which puts the key in doubt in the regions that have all of it.
@@ -287,12 +290,12 @@ impl Stripe {
                 && entry.stamp().time <= self.doubt_of(entry, judge)
                 && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
                 && self.known_part(entry, Time::MAX, judge).is_none()
-                && (judge.is_copy || !is_awaited(entry))
+                && !is_awaited(entry)
         };
-        let (gone, mut with_parts) = (self.handles_where(slot, is_gone), Vec::new());
+        let gone = self.handles_where(slot, is_gone);
         for handle in &gone {
-            let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
-            if end.source != Source::Original && !self.is_flushed(slot, entry) {
+            let entry = Entry::at(&self.heap, *handle);
+            if !self.is_flushed(slot, entry) {
                 self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
                 let may_be_evicted = stamp.time <= judge.lost && !is_withheld;
@@ -312,8 +315,17 @@ impl Stripe {
                 }
                 asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
             }
-            let entry = Entry::at(&self.heap, *handle);
-            match entry.part().filter(|part| part.stamp > end.floor) {
+        }
+        self.remove_lives(slot, &gone, end.floor);
+        !gone.is_empty()
+    }
+
+    /// Removes entries. A part above the source's `floor` stays: this node has seen it, and may have to pass it on.
+    pub(super) fn remove_lives(&mut self, slot: Slot, handles: &[Handle], floor: Stamp) {
+        let mut with_parts = Vec::new();
+        for handle in handles {
+            let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
+            match entry.part().filter(|part| part.stamp > floor) {
                 Some(part) => with_parts.push((hash, part.key.to_vec(), Part { key: &[], ..part })),
                 None => self.remove(slot, hash, *handle),
             }
@@ -327,7 +339,6 @@ impl Stripe {
                 self.forget(slot, handle);
             }
         }
-        !gone.is_empty()
     }
 
     /// Returns whether a rule lists this region for a key, so that another listed one may have what the source lacks.
@@ -348,8 +359,7 @@ impl Stripe {
         end: WholeEnd<'_>,
         lost: Time,
     ) -> bool {
-        self.knowledge.note_lost(slot, lost, true);
-        self.knowledge.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
+        self.note_lost_at_source(slot, end, lost);
         let is_unsent = |key: &[u8]| !whole.kept.contains(key) || whole.partial.contains(key);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && is_unsent(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {

@@ -22,7 +22,7 @@ fn arrive(store: &Store, ms: u64, sender_seen: &Seen) {
     let state = State::Value { bytes: b"theirs", expiry: None };
     let slot = store.address(b"key").slot;
     let item = FeedItem::Record { slot, record: Record { key: b"key", stamp, state } };
-    Intake::default().take(store, &item, sender_seen, at_ms(1_000)).expect("the heap has room");
+    Intake::of_region(None).take(store, &item, sender_seen, at_ms(1_000)).expect("the heap has room");
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn lru_keeps_the_keys_in_use_while_one_hash_tag_has_nearly_all() {
 
 /// Transfers everything that `feed` sends into `to`.
 fn drain(mut feed: Feed, from: &Store, to: &Store, now: Now) {
-    let mut intake = Intake::default();
+    let mut intake = Intake::of_region(None);
     loop {
         let mut parcels = Vec::new();
         let polled = feed.poll(from, now, 100_000, |item| {

@@ -1,4 +1,4 @@
-//! At rest every replica has the same data as its primary.
+//! At rest every replica has the same data as its primary. In a region that evicts, either may lack a whole key.
 
 use node_protocol::slot::Slot;
 use scenario::history::Kind;
@@ -8,8 +8,7 @@ use crate::region::{Process, Region};
 
 impl World {
     pub(in crate::world) fn check_replicas(&self, keys: &Keys) -> Result<(), String> {
-        let mut regions = self.members().map(|place| &self.regions[place]).filter(|region| !region.evicts());
-        regions.try_for_each(|region| self.check_replicas_of(region, keys))
+        self.members().try_for_each(|place| self.check_replicas_of(&self.regions[place], keys))
     }
 
     /// Returns whether an expiry has passed by the clock of a node. A negative one never does.
@@ -23,10 +22,6 @@ impl World {
         for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {
             let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
             let held = self.key_state_at(primary, *key, name);
-            // A former primary may keep a value that was lost with it, and that no other region could send.
-            if held.is_none() && !key.is_everywhere() && !key.is_filled() && !region.injuries.is_empty() {
-                continue;
-            }
             for (node, _) in map.replicas(shard) {
                 let replica = &region.processes[region.index_of(node)];
                 let found = self.key_state_at(replica, *key, name);
@@ -35,7 +30,8 @@ impl World {
                     (Some((.., expires)), None) => self.has_passed_at(replica, *expires),
                     _ => false,
                 };
-                if found != held && !has_expired {
+                let is_evicted = region.evicts() && (found.is_none() || held.is_none());
+                if found != held && !has_expired && !is_evicted {
                     let id = region.make.id;
                     return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
                 }

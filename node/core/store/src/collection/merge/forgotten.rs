@@ -8,7 +8,7 @@ use crate::{
         Collection, ending,
         head::Head,
         leaf::Member,
-        order::{Place, Shape},
+        order::Place,
         piece::{Content, Extent},
         tally::Tally,
     },
@@ -26,9 +26,6 @@ impl Collection {
             }
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, facts, merged),
-            Extent::Unsure { range: Some((from, to)) } if self.mirrors_hidden(piece, facts) => {
-                self.mirror_hidden(piece, from, to.as_ref(), merged);
-            }
             // Agreement: only a collection that lacks no write can tell the others what it has removed.
             Extent::Unsure { .. } if is_complete && facts.has_traced_all(self.members.shape, piece.head.gone) => {
                 self.drop_missing(piece, &Place::default(), None, facts, merged);
@@ -50,7 +47,7 @@ impl Collection {
         }
         // A write stays: under the floor of a remainder, an addition that its source has lost would pass for removed.
         // What the source has removed before the time of its remainder was removed here with a new stamp.
-        let is_dropped = sent.gone.time <= sent.dropped && !head.is_partial() && !facts.is_copy();
+        let is_dropped = sent.gone.time <= sent.dropped && !head.is_partial();
         if sent.gone > head.gone && !is_dropped && !self.is_only_part(piece, facts) {
             // Agreement: earlier pieces may have dropped members, which the replicas of this node still hold.
             merged.is_regained |= !piece.begins_copy();
@@ -63,7 +60,7 @@ impl Collection {
     /// Finality: a third region has not got such a removal either, and may send its member between two pieces.
     pub(super) fn take_early_floor(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let (head, sent) = (&mut self.head, &piece.head);
-        let is_traced = || facts.sender.told.is_some_and(|told| told.traces.may_have_members()) && !facts.is_copy();
+        let is_traced = || facts.sender.told.is_some_and(|told| told.traces.may_have_members());
         if sent.gone > head.gone && !sent.is_partial() && !head.is_partial() && is_traced() && facts.doubts(sent.gone) {
             (head.gone, merged.is_regained_at_once) = (sent.gone, true);
         }
@@ -71,7 +68,7 @@ impl Collection {
 
     /// Returns whether a piece is a remainder of this complete collection, and all its removals have arrived here.
     fn is_only_part(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
-        let has_all_removals = || piece.ends_only_seen && !facts.is_copy() && !facts.is_behind(piece.head.gone.time);
+        let has_all_removals = || piece.ends_only_seen && !facts.is_behind(piece.head.gone.time);
         piece.head.dropped > Time::ZERO && !self.head.is_partial() && has_all_removals()
     }
 
@@ -92,13 +89,13 @@ impl Collection {
         let until = writes.map(|write| facts.doubted_until(write, gone)).max().unwrap_or_default();
         let (floor, mut latest) = (gone.min(Stamp::last_at(until)), Time::ZERO);
         if self.may_have_removed(floor) {
-            let (shape, sent) = (self.members.shape, by_name(piece, self.members.shape));
+            let (shape, sent) = (self.members.shape, piece.by_name(self.members.shape));
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
                     let counts = |term: &Stamp| match facts.judge_unsent((shape, &member.name), *term, gone) {
                         Verdict::Removed => true,
-                        Verdict::Accepted => !has_floor && (facts.sender.told.is_none() || facts.is_copy()),
+                        Verdict::Accepted => !has_floor && facts.sender.told.is_none(),
                         Verdict::Lost | Verdict::Unknown => !has_floor,
                     };
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
@@ -107,36 +104,6 @@ impl Collection {
             });
         }
         latest
-    }
-
-    /// Returns whether all members go that a whole copy lacks, whatever its floor is. A replica does not ask why.
-    pub(super) fn mirrors(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
-        let (head, sent) = (&self.head, &piece.head);
-        let has_folded_first = head.base > sent.base && head.born >= sent.named;
-        facts.is_copy() && !has_folded_first
-    }
-
-    /// Returns whether a piece has a part of a collection that the primary hides, and replaces that part here.
-    pub(super) fn mirrors_hidden(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
-        matches!(piece.extent, Extent::Unsure { range: Some(_) })
-            && piece.shape == self.members.shape
-            && piece.head.is_lacking()
-            && self.mirrors(piece, facts)
-    }
-
-    /// Drops the members in a range that the primary does not hold as they are here, and lacks what the primary lacks.
-    fn mirror_hidden(&mut self, piece: &Content<'_>, from: &Place, to: Option<&Place>, merged: &mut Merged) {
-        let (sent, mut others) = (by_name(piece, piece.shape), Vec::new());
-        self.members.view().visit_range(from, to, |held| {
-            if sent(&held.name).is_none_or(|sent| (sent.stamp, sent.tally) != (held.stamp, held.tally)) {
-                others.push(held.name.to_vec());
-            }
-        });
-        merged.is_regained |= !others.is_empty();
-        others.iter().for_each(|name| _ = self.members.forget(name));
-        let (head, sent) = (&mut self.head, &piece.head);
-        (head.gone, head.lost, head.copied) = (head.gone.max(sent.gone), head.lost.max(sent.lost), None);
-        sent.lacks.iter().for_each(|lacked| head.lack(lacked));
     }
 
     /// Drops the members in a range that the source has removed and forgotten. Unless it has sent a whole copy, those
@@ -149,8 +116,7 @@ impl Collection {
         facts: &Facts<'_>,
         merged: &mut Merged,
     ) {
-        let mirrors = self.mirrors(piece, facts);
-        let gone = piece.head.gone.max(if mirrors { self.head.written() } else { Stamp::ZERO });
+        let gone = piece.head.gone;
         // A write stays: the key expires at the source, this region extends it by a slower clock, and the source begins
         // a remainder. The members that it lacks were never removed.
         let extension = self.head.expiry_stamp;
@@ -161,19 +127,10 @@ impl Collection {
         if !self.may_have_removed(reach) || self.is_only_part(piece, facts) && is_extended() {
             return;
         }
-        let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
-        // Agreement: a primary forgets a removal, and then accepts the older member from a newcomer. A replica that
-        // kept the removal would refuse the member.
-        let (forgets_too, mut floor) = (facts.is_copy() && piece.ends_only_seen, self.head.gone);
+        let (shape, sent, mut ended) = (self.members.shape, piece.by_name(self.members.shape), Vec::new());
+        let mut floor = self.head.gone;
         self.members.view().visit_range(from, to, |member| {
-            if member.oldest() > reach {
-                return;
-            }
-            if !may_show(member) {
-                if forgets_too && member.tally.is_empty() && sent(&member.name).is_none() {
-                    floor = floor.max(member.stamp);
-                    ended.push((member.name.to_vec(), None));
-                }
+            if member.oldest() > reach || !may_show(member) {
                 return;
             }
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
@@ -184,10 +141,6 @@ impl Collection {
             }
             let mut tally = Tally::of(Some(member));
             let theirs = Tally::of(sent(&member.name));
-            if mirrors {
-                tally.join(theirs.clone());
-                return ended.extend(tally.writes().ne(theirs.writes()).then(|| (member.name.to_vec(), None)));
-            }
             // The field may have lapsed at a source that has not seen its extension.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
@@ -202,7 +155,7 @@ impl Collection {
             let is_outlived =
                 sent(&member.name).is_some_and(|it| is_plain(it) && it.stamp < member.stamp) && was_held(&member.stamp);
             let terms = if is_outlived { vec![member.stamp] } else { tally.terms_in_doubt(&theirs, reach) };
-            let known = terms.iter().copied().filter(|it| facts.is_copy() || knows_expiry && was_held(it)).max();
+            let known = terms.iter().copied().filter(|it| knows_expiry && was_held(it)).max();
             let mut removed = known;
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
                 let verdict = match term <= gone {
@@ -220,13 +173,7 @@ impl Collection {
                 }
             }
             if let Some(removed) = removed {
-                // A write stays: the primary has only dropped these terms. A removal would keep them from coming back.
-                let is_dropped = facts.is_copy() && removed.time <= piece.head.dropped;
-                if is_dropped {
-                    tally.clear(removed)
-                } else {
-                    tally.remove_until(removed)
-                }
+                tally.remove_until(removed);
                 // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
                 let is_doubt = Some(removed) > known;
                 let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
@@ -234,7 +181,7 @@ impl Collection {
                     merged.note_removed(&member.name, removed, goes_on);
                 }
                 let is_left = member.stamp > gone.max(removed) || goes_on;
-                if !is_left && to.is_some() && !facts.is_copy() {
+                if !is_left && to.is_some() {
                     // Finality: a third region may send the member again before the last piece brings the floor.
                     floor = floor.max(removed);
                 }
@@ -251,13 +198,6 @@ impl Collection {
             };
         }
     }
-}
-
-/// Returns a search for the members of a piece, as far as it has this shape.
-pub(super) fn by_name<'a>(piece: &Content<'a>, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> {
-    let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == shape).collect();
-    sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    move |name| sent.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| sent[index])
 }
 
 /// Returns whether readers see a member, or may again: a field that has lapsed may come back.

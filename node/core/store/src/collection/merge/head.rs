@@ -21,9 +21,6 @@ impl Collection {
         self.break_rules(piece, facts);
         self.end_if_expired(piece, facts, merged);
         self.merge_shape(piece);
-        if piece.shape == self.members.shape {
-            self.undo_forgotten_delete(piece, facts);
-        }
         self.merge_expiry(piece, facts, merged);
     }
 
@@ -36,32 +33,13 @@ impl Collection {
     }
 
     /// Notes that a later creation has arrived, in a piece that leaves out what its source has `dropped`.
-    pub(super) fn merge_creation(
-        &mut self,
-        piece: &Content<'_>,
-        dropped: Time,
-        facts: &Facts<'_>,
-        merged: &mut Merged,
-    ) {
+    pub(super) fn merge_creation(&mut self, piece: &Content<'_>, dropped: Time, merged: &mut Merged) {
         let (head, born) = (&mut self.head, piece.head.born);
         // A creation vouches for the earlier writes of its origin. That of a remainder has come without some.
         let has_more = dropped > head.dropped && head.born > head.cleared && !head.is_lacking();
         if born > head.born && !has_more {
-            if facts.is_copy() && piece.extent == Extent::Changes {
-                // A creation has all members that the primary has, whatever this replica has lost.
-                head.serve_after(dropped);
-            }
             head.born = born;
             merged.note(born);
-        }
-    }
-
-    /// Notes the conflict if a source before 0.4.0 has removed the expiry together with its last member.
-    pub(super) fn note_lost_expiry(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
-        let stamp = piece.head.expiry_stamp;
-        let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == stamp);
-        if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
-            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, facts);
         }
     }
 
@@ -97,11 +75,9 @@ impl Collection {
     fn end_if_expired(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
         let sent = &piece.head;
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
-        // Finality: a primary that has forgotten the expiry has dropped the members too, even if its floor lies before it.
-        let forgotten = if facts.is_copy() { self.head.expiry_since() } else { end };
         // Finality: an evicting region begins a remainder while a region joins. If this node waited for the newcomer,
         // the expired members would take the new expiry.
-        if piece.is_small_creation() && forgotten <= sent.gone || !facts.is_copy() && facts.has_linked_until(end.time) {
+        if piece.is_small_creation() && end <= sent.gone || facts.has_linked_until(end.time) {
             self.end_before(end, piece, merged);
         }
     }
@@ -148,16 +124,12 @@ impl Collection {
         }
         if order.is_lt() && theirs > Stamp::ZERO && matches!(piece.extent, Extent::Whole { to: None, .. }) {
             // Agreement: a region has lost a change of the expiry, which only this node has got.
-            if self.mirrors(piece, facts) {
-                self.head.extended = sent.extended;
-                return self.head.give_expiry(sent.expiry_stamp, sent.expiry);
-            }
             merged.is_missed |= piece.is_resent(facts) && facts.source_has_seen(ours);
         }
         if order.is_le() {
             if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
                 // Finality: an expiry that has passed before the source's creation has ended the members here too.
-                match self.head.end().filter(|end| *end < sent.named && !facts.is_copy()) {
+                match self.head.end().filter(|end| *end < sent.named) {
                     Some(end) => self.end_before(end, piece, merged),
                     None => self.head.end_expiry(),
                 }
@@ -199,36 +171,23 @@ impl Collection {
         self.head.settle_expiry();
     }
 
-    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp. A
-    /// replica's primary may also have learned from another region that the expiry has ended.
+    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp.
     fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
         let is_creation = piece.is_small_creation() && piece.head.born > self.head.born;
-        let is_known = || is_creation || is_last && (facts.is_copy() || facts.source_has_seen(stamp));
-        let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty() && !facts.is_copy();
-        let is_copied = facts.is_copy() && is_last && piece.head.latest.covers(stamp);
-        is_copied || stamp <= piece.head.gone && !is_dropped && is_known()
+        let is_known = || is_creation || is_last && facts.source_has_seen(stamp);
+        let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty();
+        stamp <= piece.head.gone && !is_dropped && is_known()
     }
 
     /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
     fn may_have_ended_here(&self, stamp: Stamp, facts: &Facts<'_>) -> bool {
         let is_dropped = self.head.is_lacking() || stamp.time <= self.head.dropped;
-        stamp <= self.head.gone && !facts.is_copy() && !is_dropped && facts.has_seen(stamp)
+        stamp <= self.head.gone && !is_dropped && facts.has_seen(stamp)
     }
 
     /// Returns whether the source has applied all that was forgotten here.
     fn is_floor_known(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         piece.can_vouch() && facts.source_is_as_current(Time::ZERO, self.head.gone)
-    }
-
-    /// Takes back a delete at a replica, if the primary has forgotten it and then accepted a newcomer's older members.
-    /// The delete may also be an expiry that the primary has not carried out yet, so call this before merging expiries.
-    fn undo_forgotten_delete(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
-        let (sent, cleared) = (&piece.head, self.head.cleared);
-        let is_old = piece.is_whole() || cleared <= sent.gone || facts.is_settled(cleared);
-        let is_forgotten = facts.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
-        if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.oldest() <= cleared) {
-            self.head.cleared = sent.cleared;
-        }
     }
 }

@@ -26,13 +26,10 @@ impl Collection {
             self.head.lack(self.head.base);
         }
         self.await_creation(piece, facts);
-        if facts.is_copy() && !piece.can_vouch() {
-            self.head.hide_remainder();
-        }
     }
 
     /// Notes the lacks that were not `known`. Replicas have to learn of a lack before they count its write as seen.
-    pub(super) fn note_new_lacks(&self, known: &Stamps, merged: &mut Merged) {
+    pub(in crate::collection) fn note_new_lacks(&self, known: &Stamps, merged: &mut Merged) {
         merged.has_new_lack = self.head.lacks != *known;
         self.head.lacks.iter().filter(|stamp| !known.covers(*stamp)).for_each(|stamp| merged.note(stamp));
     }
@@ -41,7 +38,7 @@ impl Collection {
     /// members have only counted as seen, like the last writes of an incarnation that was forgotten.
     fn find_gap(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (head, view) = (&mut self.head, self.members.view());
-        if !view.is_empty() || !piece.is_whole() || facts.is_copy() || head.is_lacking() || head.gone <= head.cleared {
+        if !view.is_empty() || !piece.is_whole() || head.is_lacking() || head.gone <= head.cleared {
             return;
         }
         let is_missing = |member: &Member<'_>| {
@@ -59,15 +56,10 @@ impl Collection {
     /// a mixture of both collections.
     fn await_creation(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, born) = (&piece.head, self.head.born);
-        let is_awaited = match piece.extent {
-            Extent::Whole { to: Some(_), .. } => {
-                let may_be_deleted = born <= sent.gone && self.may_have_removed(sent.gone);
-                let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
-                may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
-            }
-            // The primary does not serve the collection either.
-            Extent::Partial | Extent::Unsure { .. } => facts.is_copy(),
-            Extent::Whole { to: None, .. } | Extent::Changes => false,
+        let is_awaited = matches!(piece.extent, Extent::Whole { to: Some(_), .. }) && {
+            let may_be_deleted = born <= sent.gone && self.may_have_removed(sent.gone);
+            let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
+            may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
         };
         let is_filled = || sent.named.time <= sent.lost || !facts.has_all_until(Time::ZERO.next());
         // An eviction keeps all members of a write, or names it as missing.
@@ -118,7 +110,7 @@ impl Collection {
             return;
         }
         let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
-        if !(facts.is_copy() && head.born <= head.cleared || facts.is_behind(lost)) {
+        if !facts.is_behind(lost) {
             // Agreement: this region returns, and the source has evicted a write of its own. A third region has it.
             return merged.is_missed |= is_served && head.resent.time <= lost && facts.is_behind_newcomer(lost);
         }
@@ -131,12 +123,12 @@ impl Collection {
         let is_for_good = facts.own_region_if_only_peer().is_some() && is_settled();
         // A write stays: an eviction that keeps all members still hides them, by a `lost` right after `cleared`.
         let is_nominal = lost <= head.cleared.time.next();
-        if is_served && (is_echo || is_for_good || is_nominal) && !facts.is_copy() {
+        if is_served && (is_echo || is_for_good || is_nominal) {
             // Nothing is waited for. A region that has more answers a copy with its own.
             merged.is_missed |= head.resent.time <= lost;
         } else {
             (head.lost, head.copied) = (lost, None);
-            merged.has_lost = !facts.is_copy();
+            merged.has_lost = true;
         }
     }
 
@@ -168,7 +160,7 @@ impl Collection {
         // Readers of a remainder would get a part of the older members.
         let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
         let is_complete = || piece.has_source() && !would_mix && has_all();
-        has_more && is_next && (facts.is_copy() || facts.breaks(Sabotage::AnySource) || is_complete())
+        has_more && is_next && (facts.breaks(Sabotage::AnySource) || is_complete())
     }
 
     /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.

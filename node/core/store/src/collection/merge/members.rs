@@ -38,9 +38,7 @@ impl Collection {
         merged: &mut Merged,
     ) {
         let can_vouch = piece.can_vouch();
-        // A primary that has dropped its removals may have taken the removed members again. Its replica follows.
-        let takes_all = adopts || facts.is_copy() && can_vouch || self.mirrors_hidden(piece, facts);
-        let (gone, changed, dropped) = if takes_all {
+        let (gone, changed, dropped) = if adopts {
             (Stamp::ZERO, Stamp::ZERO, Time::ZERO)
         } else {
             (self.head.gone.max(facts.floor_if_repeated(&piece.head)), facts.changed_until(), self.head.dropped)
@@ -89,7 +87,7 @@ impl Collection {
             let is_base = member.name.is_empty() && member.stamp == self.head.base;
             match self.members.view().member(b"") {
                 Some(held) if is_base && held.stamp == member.stamp && held.value != member.value => {
-                    if piece.head.resent < self.head.resent && !facts.is_copy() {
+                    if piece.head.resent < self.head.resent {
                         return;
                     }
                     self.members.set(member);
@@ -106,14 +104,7 @@ impl Collection {
             }
             return;
         }
-        let is_copied = facts.is_copy() && can_vouch;
         merged.shows_use |= member.value.is_some();
-        // Agreement: the primary forgets a removal, and then accepts a newcomer's older member. A replica that still
-        // holds the removal would refuse the member.
-        let is_undone = |held: Member<'_>| {
-            let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && facts.is_settled(held.stamp);
-            is_copied && held.value.is_none() && member.value.is_some() && (piece.is_whole() || is_old)
-        };
         // Finality: the sent member beats the held removal, but a later removal may be forgotten. So the member is
         // treated as an unknown one.
         let says_nothing = |held: &Member<'_>| {
@@ -142,22 +133,12 @@ impl Collection {
                 false
             }
             held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
-                if let Some(held) = held {
-                    merged.note_field(held, member, facts);
-                    if is_undone(held) {
-                        self.members.forget(&member.name);
-                    }
-                }
+                held.into_iter().for_each(|held| merged.note_field(held, member, facts));
                 self.merge_tally(member, terms, is_resent && member.value.is_none(), facts, merged);
                 false
             }
             held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
-                if let Some(held) = held {
-                    merged.note_taken(held, member, facts);
-                    if is_undone(held) {
-                        self.members.forget(&member.name);
-                    }
-                }
+                held.into_iter().for_each(|held| merged.note_taken(held, member, facts));
                 self.merge_tally(member, terms, false, facts, merged);
                 false
             }
@@ -183,7 +164,7 @@ impl Collection {
                         && !(can_vouch && facts.source_is_as_current(Time::ZERO, gone))
                 };
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
-                is_undone(held) || is_later && !is_outlived()
+                is_later && !is_outlived()
             }
             None if member.stamp > gone => {
                 let is_removed = member.stamp <= changed

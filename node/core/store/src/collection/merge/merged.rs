@@ -57,7 +57,13 @@ pub(crate) struct Unsettled {
 }
 
 impl Merged {
-    pub(super) fn note_if_concurrent(&mut self, clash: Clash, held: Stamp, sent: Stamp, facts: &Facts<'_>) {
+    pub(in crate::collection) fn note_if_concurrent(
+        &mut self,
+        clash: Clash,
+        held: Stamp,
+        sent: Stamp,
+        facts: &Facts<'_>,
+    ) {
         if self.conflict.is_none() && facts.are_concurrent(held, sent) {
             self.conflict = Some((clash, held, sent));
         }

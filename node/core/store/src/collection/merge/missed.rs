@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{Facts, forgotten::by_name};
+use super::Facts;
 use crate::{
     collection::{
         Collection,
@@ -21,7 +21,7 @@ impl Collection {
     /// members here as seen, so no feed would send them.
     pub(super) fn meets_newcomer(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> bool {
         let born = piece.head.born;
-        let is_returning = || !facts.is_copy() && facts.here.newcomers() & bit(born.origin.region()) != 0;
+        let is_returning = || facts.here.newcomers() & bit(born.origin.region()) != 0;
         born > Stamp::ZERO
             && born != before.born
             && before.born > self.head.cleared
@@ -49,10 +49,10 @@ impl Collection {
         let Extent::Whole { from, to } = &piece.extent else { return false };
         // A trim between two pieces leaves no removals.
         let may_be_trimmed = piece.shape == Shape::Stream && (to.is_some() || !piece.begins_copy());
-        if may_be_trimmed || facts.is_copy() || self.head.is_lacking() {
+        if may_be_trimmed || self.head.is_lacking() {
             return false;
         }
-        let (sent, dropped) = (by_name(piece, piece.shape), Stamp::last_at(piece.head.dropped));
+        let (sent, dropped) = (piece.by_name(piece.shape), Stamp::last_at(piece.head.dropped));
         let is_missed = |held: Member<'_>, write: Stamp| {
             let sent = sent(&held.name);
             // No removal explains a share that is missing beside older ones.

@@ -80,7 +80,7 @@ impl Collection {
         self.note_new_lacks(&known_lacks, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
         self.end_piece(piece, adopts && self.head.lacks == lacks, facts, &mut merged);
-        self.merge_creation(piece, dropped, facts, &mut merged);
+        self.merge_creation(piece, dropped, &mut merged);
         self.check_base(piece, &before, had_base, &mut merged);
 
         merged.is_missed |= is_checked && self.has_member_missed_by(piece, facts);
@@ -123,12 +123,12 @@ impl Collection {
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.is_missed |= self.is_missed_by(piece, facts)
             || self.meets_newcomer(piece, before, facts)
-            || self.outlasts_remainder(piece, before, facts, merged);
+            || self.outlasts_remainder(piece, before, merged);
         if piece.head.dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, facts, merged);
         }
         // No further piece will say that all of the creation is sent. Only a watermark does.
-        let is_last = (piece.extent != Extent::Changes || facts.is_copy()) && !merged.is_copying;
+        let is_last = piece.extent != Extent::Changes && !merged.is_copying;
         merged.wants_copy |= is_last && self.head.awaits_creation() && !self.head.is_lacking();
         merged.has_changed =
             merged.is_regained || !merged.unsettled.is_empty() || !merged.stamps.is_empty() || self.head != *before;

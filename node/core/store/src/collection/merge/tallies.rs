@@ -46,7 +46,7 @@ impl Collection {
         let is_left = joined.terms().next().is_some();
         if is_removed {
             merged.note_removed(&member.name, joined.reset().unwrap_or(member.stamp), is_left);
-        } else if joined.is_overfull() && !head.is_partial() && !facts.is_copy() {
+        } else if joined.is_overfull() && !head.is_partial() {
             merged.unsettled.push(super::Unsettled { name: (*member.name).into(), doubted: None });
         }
         if joined == held
@@ -89,8 +89,8 @@ impl Meeting<'_> {
             return self.admit_to_served(head, &doubtful, merged);
         }
         // Finality: a sum is drained, the drain is forgotten, and an old piece is repeated. The piece would bring the
-        // drained shares back. So only a replica takes a tally without news into a hidden collection.
-        (has_news || facts.is_copy()).then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
+        // drained shares back. So a hidden collection takes no tally without news.
+        has_news.then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
     }
 
     /// Returns whether the terms from before the remainder's time count. A write that was dropped here may have ended
@@ -106,7 +106,7 @@ impl Meeting<'_> {
             return None;
         }
         let is_whole = can_vouch && facts.is_settled(gone.max(Stamp::last_at(dropped)));
-        if !can_vouch && !facts.is_copy() && self.sent.last_across(dropped).is_none() {
+        if !can_vouch && self.sent.last_across(dropped).is_none() {
             // Finality: a source that hides a sum may hold deleted shares. They are left out, as older members are.
             self.sent.writes().filter(|it| it.time <= dropped && !facts.has_seen(*it)).for_each(|it| head.lack(it));
             self.sent.drop_until(Stamp::last_at(dropped));
@@ -119,23 +119,21 @@ impl Meeting<'_> {
     /// A `doubtful` term may only have been dropped here. A whole copy will tell.
     fn admit_to_hidden(&mut self, head: &mut Head, mut doubtful: Vec<Stamp>) -> Option<()> {
         let Self { member, terms: Terms { before, gone, can_vouch, .. }, facts, .. } = *self;
-        if !facts.is_copy() {
-            // As for a plain member, the floor ends no write that a returning region has made in its absence.
-            let is_accepted = |term| facts.judge_old(&member.name, [term; 2], head, before) == Verdict::Accepted;
-            doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
-            // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
-            match doubtful.iter().max().filter(|_| !(can_vouch && self.is_source_current())) {
-                Some(latest) if self.sent.last_across(latest.time).is_none() => self.sent.drop_until(*latest),
-                Some(_) if !facts.is_settled(gone) => {
-                    let is_news = |write: &Stamp| !facts.has_seen(*write) && self.held.writes().all(|it| it != *write);
-                    self.sent.writes().filter(is_news).for_each(|write| head.lack(write));
-                    return None;
-                }
-                _ => {}
+        // As for a plain member, the floor ends no write that a returning region has made in its absence.
+        let is_accepted = |term| facts.judge_old(&member.name, [term; 2], head, before) == Verdict::Accepted;
+        doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
+        // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
+        match doubtful.iter().max().filter(|_| !(can_vouch && self.is_source_current())) {
+            Some(latest) if self.sent.last_across(latest.time).is_none() => self.sent.drop_until(*latest),
+            Some(_) if !facts.is_settled(gone) => {
+                let is_news = |write: &Stamp| !facts.has_seen(*write) && self.held.writes().all(|it| it != *write);
+                self.sent.writes().filter(is_news).for_each(|write| head.lack(write));
+                return None;
             }
+            _ => {}
         }
         // Finality: a source that hides the sum may itself have it from a region that has missed a removal.
-        let is_vouched = facts.is_settled(gone) && (can_vouch || facts.is_copy());
+        let is_vouched = facts.is_settled(gone) && can_vouch;
         doubtful.retain(|term| !is_vouched || term.time > head.lost);
         doubtful.into_iter().for_each(|term| head.lack(term));
         Some(())
@@ -166,6 +164,6 @@ impl Meeting<'_> {
 
     /// Returns whether the source has seen all that was forgotten here.
     fn is_source_current(&self) -> bool {
-        self.facts.is_copy() || self.facts.source_is_as_current(Time::ZERO, self.terms.gone)
+        self.facts.source_is_as_current(Time::ZERO, self.terms.gone)
     }
 }

@@ -87,17 +87,10 @@ impl Collection {
 
     /// Makes a value the base, in the place of all writes up to a stamp. The expiry stays.
     pub(super) fn rebase(&mut self, stamp: Stamp, value: &[u8]) {
-        let head = &mut self.head;
-        let (is_folded, extended, expiry) = (head.expiry_since() <= stamp, head.extended, head.expiry);
-        self.clear(just_under(stamp));
-        let head = &mut self.head;
-        if is_folded {
-            head.extended = if extended > stamp { extended } else { Stamp::ZERO };
-            head.give_expiry(stamp, expiry);
+        if just_under(stamp) > self.head.cleared {
+            self.members.keep_after(just_under(stamp));
         }
-        (head.base, head.born, head.named) = (stamp, head.born.max(stamp), head.named.max(stamp));
-        // A node that has not seen all of those writes cannot do with later patches.
-        head.resent = head.resent.max(stamp);
+        self.head.fold(stamp);
         self.members.set(Member::plain(b"", Some(value), stamp));
         self.take_base();
     }
@@ -115,15 +108,12 @@ impl Collection {
 
     /// Prepares a string for a piece of a patched one: takes its shape, and makes the fold that it names.
     pub(super) fn meet_patches(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
-        if self.members.shape == Shape::Counter && self.head.is_unchanged() && !self.members.view().has_increments() {
-            self.members.reshape(piece.shape);
-            self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
-        }
+        self.take_shape(piece.shape);
         self.unfold(piece, facts);
         let (head, base) = (&self.head, piece.head.base);
         // Had the write been a `SET`, it would be the base here.
         let has_arrived = || facts.is_settled(base) || facts.has_all_until(base.time);
-        let is_here = || head.latest.covers(base) && (facts.is_copy() || has_arrived());
+        let is_here = || head.latest.covers(base) && has_arrived();
         let is_fold = self.members.shape == piece.shape && base > head.base.max(head.cleared) && is_here();
         let is_served = || !head.is_lacking() && head.has_begun(|named| facts.has_seen(named));
         if is_fold && is_served() && !self.members.view().is_empty() {
@@ -131,41 +121,67 @@ impl Collection {
         }
     }
 
+    /// As [`meet_patches`](Self::meet_patches), for a mirror. It has every patch that its original has folded.
+    pub(super) fn fold_as_sent(&mut self, piece: &Content<'_>) {
+        self.take_shape(piece.shape);
+        let (head, base, view) = (&self.head, piece.head.base, self.members.view());
+        let is_fold = view.shape() == piece.shape && base > head.base.max(head.cleared) && head.latest.covers(base);
+        let is_unsent = || piece.live_range().is_none() && piece.base() != Some(base);
+        let is_served = || !(head.is_lacking() || head.awaits_creation() || view.is_empty());
+        if is_fold && is_unsent() && is_served() && piece.can_vouch() && piece.head.dropped < base.time {
+            self.rebase(base, Image::until(view, base).bytes());
+        }
+    }
+
+    /// Notes what a new base has ended at a mirror, or else that it is missing.
+    pub(super) fn settle_base(&mut self, before: &Head) {
+        let base = self.head.base;
+        if base > before.base && self.has_base() {
+            self.take_base();
+        } else if base.time > self.head.dropped && !self.has_base() {
+            self.head.lack(base);
+        }
+    }
+
+    /// Makes a plain string that is held as a counter the base of patches of this shape.
+    fn take_shape(&mut self, shape: Shape) {
+        if self.members.shape == Shape::Counter && self.head.is_unchanged() && !self.members.view().has_increments() {
+            self.members.reshape(shape);
+            self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
+        }
+    }
+
     /// Makes the base that a piece names, from the patches here or else from the piece.
     fn follow_fold(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (head, base) = (&self.head, piece.head.base);
         let sent = piece.leaf.members().next().filter(|_| piece.base() == Some(base)).and_then(|sent| sent.value);
-        // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
-        let is_all = facts.is_copy() && piece.can_vouch();
         // A region with an older part answers the creation before any region folds it.
         let is_everywhere = head.named <= base || head.named.time <= facts.here.settings.frontier();
-        let is_unanswered = head.resent < head.named && is_everywhere && !facts.is_copy();
-        let is_level =
-            head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && (is_all || is_unanswered);
-        let has_arrived = sent.is_some() || is_all || facts.has_all_until(base.time);
+        let is_unanswered = head.resent < head.named && is_everywhere;
+        // A write stays: the fold of a remainder may lack the older part, and would replace the real base everywhere.
+        let is_level = head.dropped == Time::ZERO || sent.is_none() && head.dropped < base.time && is_unanswered;
+        let has_arrived = sent.is_some() || facts.has_all_until(base.time);
         let image = (is_level && has_arrived).then(|| Image::until(self.members.view(), base));
         // Agreement: the base may also be a converted counter, whose increments have ended here.
         let own = image.as_ref().filter(|image| sent.is_none() || image.ends_with(base, piece.shape));
         // Finality: a delete is forgotten, a client writes the key again, and an old copy is repeated.
         let is_current = || piece.can_vouch() && facts.source_is_as_current(Time::ZERO, head.gone);
-        let sent = sent.filter(|_| base > head.gone || facts.is_copy() || is_current());
+        let sent = sent.filter(|_| base > head.gone || is_current());
         if let Some(value) = own.map(Image::bytes).or(sent).filter(|_| head.dropped <= base.time) {
             self.rebase(base, value);
         }
     }
 
-    /// Takes back a fold if a whole copy still has its patches, and the result is missing here or may be wrong.
+    /// Takes back a fold if a whole copy still has its patches, and the result is missing here.
     fn unfold(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let base = self.head.base;
-        // Agreement: a replica folds, and its primary gets an earlier patch of a newcomer before its own turn.
-        let is_outdated = facts.is_copy() && piece.head.resent > self.head.resent;
-        let is_fold = || facts.is_copy() || facts.is_settled(base);
         if base > Stamp::ZERO
-            && (is_outdated || self.head.is_partial() && !self.has_base())
+            && self.head.is_partial()
+            && !self.has_base()
             && self.members.shape == piece.shape
             && piece.begins_copy()
             && piece.has_unfolded(base)
-            && is_fold()
+            && facts.is_settled(base)
         {
             self.members.forget(b"");
             self.head.lack(base);

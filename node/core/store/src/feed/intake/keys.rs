@@ -3,14 +3,14 @@
 use clock::{Now, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Intake, copy, deposed, full};
+use super::{Intake, deposed, full};
 use crate::{
     collection::{Content, Piece},
     feed::FeedItem,
     knowledge::{Sender, Source},
     memory::{Entry, HeapFull},
     progress::Seen,
-    records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
+    records::{Address, Kind, Outcome, Part, Record, State},
     stripe::Stripe,
 };
 
@@ -42,20 +42,14 @@ impl Intake {
                     self.pass_over(stripe, at, record.key);
                     return Ok(());
                 }
-                if !self.whole.is_empty() {
-                    self.drop_if_ahead(stripe, at, record.key, record.stamp, record.state.kind());
-                }
                 // A marker does not say that the source has the members, or has had a later value.
                 let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
                 let has_more =
                     || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
-                if record.state != State::Evicted || !has_more() {
+                if record.state != State::Evicted || self.is_mirror() || !has_more() {
                     self.note_kept(slot, record.key);
                 }
                 let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
-                if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
-                    copy::make_way_for_old(stripe, at, record.key, record.stamp);
-                }
                 let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
                 let deletes_again = record.state == State::Tombstone
                     && !stripe.knowledge.is_news(slot, record.stamp)
@@ -66,6 +60,7 @@ impl Intake {
                 } else {
                     Some(record)
                 } {
+                    Some(record) if self.is_mirror() => stripe.mirror_record(at, &record, now.wall)?,
                     Some(record) => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
                     None => Outcome::Refused,
                 };
@@ -146,12 +141,6 @@ impl Intake {
         let Some(content) = piece.read(&mut content).and(Some(&content)) else { return Ok(Outcome::Refused) };
         // The stamp of the piece may be that of a floor.
         let written = content.head.written().max(content.head.cleared);
-        if self.source == Source::Original && written.time <= stripe.settings.frontier() {
-            copy::make_way_for_old(stripe, at, piece.key, written);
-        }
-        if !self.whole.is_empty() && content.begins_copy() {
-            self.drop_if_ahead(stripe, at, piece.key, written, Kind::Value);
-        }
         let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
         let (mut leaf, mut removals) = (Vec::new(), None);
         let waits = if takes_additions { None } else { full::replacement_waits(stripe, at, piece.key, content) };
@@ -184,7 +173,8 @@ impl Intake {
             told: scan.and_then(Option::as_ref),
         };
         let (content, staged) = (removals.as_ref().unwrap_or(content), staged.filter(|_| takes_additions));
-        let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
+        let apply = if self.is_mirror() { Stripe::mirror_piece } else { Stripe::apply_piece };
+        let outcome = apply(stripe, at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten.
         let is_same = |held: Entry<'_>| held.is_collection() || is_folded(held, content);
         let held = || stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
@@ -250,33 +240,28 @@ impl Intake {
 
     /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
     fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
-        if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
-            return false;
-        }
-        // Agreement: a replica, the target of a slot move or the loader of a snapshot takes all that its source holds.
-        self.source == Source::Original && !self.has_taken
-            || self.source_seen.as_ref().is_some_and(|(of, seen)| {
-                let is_news = record.stamp.origin != stripe.origin() && stripe.knowledge.is_news(slot, record.stamp);
-                // Any other value was evicted here, and would only take the place of another.
-                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.origin().region());
-                // The incarnation was forgotten here before a replica there returned its last records.
-                let base = stripe.seen().of(slot).base();
-                let is_untold = |to| to > base || to < record.stamp.time;
-                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
-                // The record was forgotten here, and a newcomer's older value has taken its place.
-                let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
-                let is_wanted = is_news
-                    || is_outlived()
-                    || is_late
-                    || is_listed
-                    || self.is_repair
-                    || stripe.lacks.contains(slot, record.key);
-                let doubt = || match self.source {
-                    Source::Replica => stripe.knowledge.doubt_at_former(seen, slot, record.key),
-                    _ => stripe.knowledge.doubt_at(seen, slot, record.key),
-                };
-                *of == slot && is_wanted && record.stamp.time > doubt()
-            })
+        self.source_seen.as_ref().is_some_and(|(of, seen)| {
+            let is_news = record.stamp.origin != stripe.origin() && stripe.knowledge.is_news(slot, record.stamp);
+            // Any other value was evicted here, and would only take the place of another.
+            let is_listed = stripe.prefixes.rule(record.key).lists(stripe.origin().region());
+            // The incarnation was forgotten here before a replica there returned its last records.
+            let base = stripe.seen().of(slot).base();
+            let is_untold = |to| to > base || to < record.stamp.time;
+            let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
+            // The record was forgotten here, and a newcomer's older value has taken its place.
+            let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
+            let is_wanted = is_news
+                || is_outlived()
+                || is_late
+                || is_listed
+                || self.is_repair
+                || stripe.lacks.contains(slot, record.key);
+            let doubt = || match self.source {
+                Source::Replica => stripe.knowledge.doubt_at_former(seen, slot, record.key),
+                _ => stripe.knowledge.doubt_at(seen, slot, record.key),
+            };
+            *of == slot && is_wanted && record.stamp.time > doubt()
+        })
     }
 }
 

@@ -8,7 +8,6 @@
 //! Two kinds of items are not applied when they come: a replacement waits for all its pieces (`waiting`), and a store
 //! without room passes over additions (`full`).
 
-mod copy;
 mod deposed;
 mod full;
 mod keys;
@@ -195,6 +194,9 @@ impl Intake {
         }
         let is_primary = stripe.origin().incarnation() != Incarnation::UNBORN;
         self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
+        if !self.deletes.is_empty() {
+            self.apply_deletes_of(&mut stripe, items, now)?;
+        }
         let mut has_named_all = false;
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
@@ -319,7 +321,7 @@ impl Intake {
                 if *whole {
                     self.whole.insert(*slot, Whole::default());
                 }
-                if *whole && self.source == Source::Original && !self.has_taken {
+                if *whole && self.is_mirror() {
                     stripe.reset_fills(*slot);
                 }
             }
@@ -355,6 +357,11 @@ impl Intake {
             }
             _ => {}
         }
+    }
+
+    /// Returns whether this node installs the items of the current change as they are.
+    fn is_mirror(&self) -> bool {
+        self.source == Source::Original && !self.has_taken
     }
 
     /// Returns whether the source gives its slots to this node.

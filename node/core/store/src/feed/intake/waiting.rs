@@ -39,6 +39,19 @@ impl Intake {
         is_kept
     }
 
+    /// Applies the kept deletes of the keys that these items change. A mirror needs the items of a key in their order.
+    #[cold]
+    pub(super) fn apply_deletes_of(
+        &mut self,
+        stripe: &mut Stripe,
+        items: &[FeedItem<'_>],
+        now: Now,
+    ) -> Result<(), HeapFull> {
+        let is_due = |delete: &mut OwnedItem| items.iter().any(|item| item.key() == delete.item().key());
+        let due: Vec<_> = self.deletes.extract_if(.., is_due).collect();
+        due.iter().try_for_each(|delete| self.take_change_of_key(stripe, &delete.item(), &Seen::new(), now, true))
+    }
+
     /// Processes a change while something waits, or if it begins a stage.
     #[cold]
     pub(super) fn stage_change(
@@ -61,10 +74,9 @@ impl Intake {
         let mut passing = Vec::new();
         for (slot, item) in items.iter().filter_map(|item| Some((item.slot()?, item))) {
             let index = self.stage_of(slot).unwrap_or(index);
-            if self.stages[index].take(store, slot, item, now.wall) {
-                passing.push(item.clone());
-            }
+            self.stages[index].take(store, slot, item, now.wall, &mut passing);
         }
+        let passing: Vec<_> = passing.iter().map(OwnedItem::item).collect();
         self.apply_change(store, &passing, sender_seen, now, false)?;
         let is_full = store.make_room(now.wall).is_err() && self.lets_additions_wait(store);
         if is_full {

@@ -75,16 +75,6 @@ fn owed_slot_stays_owed_if_its_giver_drops_it_before_the_feed_ends() {
 }
 
 #[test]
-fn detects_a_slot_that_forgets_while_it_is_copied() {
-    let (source, taker) = (node(1, 1, 4), taker(1));
-    let keys = bystanders_and_deletes(&source, 50);
-    taker.settings().sabotage(Sabotage::ForgetsWhileCopied);
-    move_slot(&source, &taker, 3);
-    assert!(missing(&taker, &keys) > 0);
-    assert_eq!(taker.counters().refused_news, missing(&taker, &keys) as u64);
-}
-
-#[test]
 fn slot_that_moves_during_a_cut_accepts_the_writes_of_that_time() {
     let (giver, taker, other) = (node(1, 2, 100), taker(2), node(2, 2, 100));
     settle(&[&giver, &other], 0);

@@ -186,6 +186,26 @@ fn replica_drops_the_fills_that_its_new_primary_never_got() {
 }
 
 #[test]
+fn replica_that_has_missed_an_incarnation_returns_a_value_of_which_its_primary_has_only_the_marker() {
+    let (former, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let primary = replica_of(&former);
+    run(&former, "SET {t}key value", 3);
+    Link::new(&former, &eu, 3).flow(3);
+    evict(&eu, "{t}key", 4);
+    [(1, 5), (2, 7)]
+        .into_iter()
+        .for_each(|(number, ms)| primary.begin_incarnation(origin(1, number), at_ms(ms).wall, at_ms(ms).wall));
+    send_all(&eu, &primary, 8);
+    former.follow(primary.origin(), at_ms(7).wall);
+    let mut seen = primary.seen_table(at_ms(9));
+    former.distrust_other_regions(primary.origin(), &mut seen);
+    let (feed, intake) = (Feed::of_returned(&former, primary.origin(), seen), Intake::of_returned(SlotSet::all()));
+    assert!(!has_key(&primary));
+    Link { from: &former, to: &primary, feed, intake, values: 0 }.flow(9);
+    assert!(has_key(&primary));
+}
+
+#[test]
 fn replica_that_has_missed_an_incarnation_keeps_no_fill() {
     let former = node(1, 1, 100);
     fill(&former, KEY, 3);

@@ -12,6 +12,7 @@ mod flushes;
 mod full;
 mod incarnations;
 mod lifetimes;
+mod mirrors;
 mod outages;
 mod owners;
 mod recreations;

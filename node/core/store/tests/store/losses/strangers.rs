@@ -2,10 +2,10 @@
 
 use clock::Stamp;
 use node_protocol::slot::{SlotRange, SlotSet};
-use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Record, Scope, Seen, State, Store, Vocabulary};
+use node_store::{EvictionPolicy, FeedItem, Intake, Record, Seen, State, Store, Vocabulary};
 
 use super::{Link, evict, forget_early, members, node, read, replica_of, run, settle, settle_and_ask, tend};
-use crate::support::{at_ms, delete, origin, region, write};
+use crate::support::{at_ms, delete, region, write};
 
 const KEY: &[u8] = b"{t}key";
 
@@ -98,23 +98,19 @@ fn stranger_gets_an_increment_that_an_evicting_region_has_reported_as_seen() {
 }
 
 #[test]
-fn replica_forgets_the_removals_that_a_copy_of_its_primary_leaves_out() {
+fn replica_takes_a_member_whose_removal_only_its_primary_has_forgotten() {
     let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
     let next = replica_of(&us);
     run(&asia, "SADD {t}k older", 1);
     run(&us, "SADD {t}k older kept", 2);
     run(&us, "SREM {t}k older", 3);
-    Link::new(&us, &next, 3).flow(3);
+    let mut feed = Link::new(&us, &next, 3);
+    feed.flow(3);
     settle(&[&us, &eu], 4);
-    let mut copy = Link::new(&us, &next, 6);
-    copy.feed = Feed::clone_all(&us, Scope::Everything, next.origin());
-    copy.flow(6);
-    next.begin_incarnation(origin(1, 1), at_ms(7).wall, at_ms(7).wall);
-    for store in [&us, &next] {
-        store.update_matrix(|matrix| matrix.set_member(region(3), true));
-        Link::new(&asia, store, 10).flow(10);
-        assert_eq!(members(store, 10), ["kept", "older"]);
-    }
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    Link::new(&asia, &us, 10).flow(10);
+    feed.flow(11);
+    assert_eq!([&us, &next].map(|store| members(store, 11)), [["kept", "older"]; 2]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use node_protocol::slot::Slot;
 pub(crate) use self::verdicts::Verdict;
 use crate::{
     collection::piece::Content,
-    knowledge::{Knowledge, Sender, Source},
+    knowledge::{Knowledge, Sender},
     records::{Sabotage, bit},
 };
 
@@ -42,12 +42,6 @@ impl Facts<'_> {
     /// Returns whether this rule is broken on purpose.
     pub(crate) fn breaks(&self, rule: Sabotage) -> bool {
         self.here.settings.is_sabotaged(rule)
-    }
-
-    /// Returns whether the receiver has to hold what the source holds: it is a replica, takes over a slot, or loads a
-    /// snapshot. The merge's comments say "replica" and "primary" for all three. This is not about whole copies.
-    pub(crate) fn is_copy(&self) -> bool {
-        self.sender.source == Source::Original
     }
 
     /// Returns the receiver's region if the source is its only peer. What the source has lost is then lost for good.

@@ -8,10 +8,6 @@ use crate::{collection::head::Head, knowledge::Source, progress::is_real, record
 impl Facts<'_> {
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     pub(crate) fn has_seen(&self, stamp: Stamp) -> bool {
-        // A slot that moves back here has been dropped, with the writes of this origin.
-        if self.is_copy() {
-            return !self.here.is_news(self.slot, stamp);
-        }
         self.here.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp) || self.is_repeated(stamp)
     }
 
@@ -42,7 +38,7 @@ impl Facts<'_> {
 
     /// Returns the time after which a third region may still bring what is missing; the greatest if none is waited for.
     pub(crate) fn awaited_after(&self) -> Time {
-        if self.is_copy() { Time::MAX } else { self.here.awaited_after(self.slot, self.is_overdue) }
+        self.here.awaited_after(self.slot, self.is_overdue)
     }
 
     /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a newcomer

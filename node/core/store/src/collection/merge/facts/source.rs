@@ -11,8 +11,7 @@ use crate::{
 };
 
 impl Facts<'_> {
-    /// Returns whether the frontier shows that the source has seen a stamp. A replica has the frontier of its primary,
-    /// which may have forgotten the stamp.
+    /// Returns whether the frontier shows that the source has seen a stamp.
     pub(crate) fn is_settled(&self, stamp: Stamp) -> bool {
         // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
@@ -99,10 +98,7 @@ impl Facts<'_> {
 
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     pub(crate) fn is_behind(&self, until: Time) -> bool {
-        match self.sender.seen {
-            Some(seen) => self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0,
-            None => self.is_copy() && self.here.arrived(self.slot) < until,
-        }
+        self.sender.seen.is_some_and(|seen| self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0)
     }
 
     /// Returns whether the source was just added, and its own writes up to a time have not arrived.
@@ -150,7 +146,7 @@ impl Facts<'_> {
         let is_ahead = |&(origin, time): &(Origin, Time)| {
             // Finality: a primary sends a delete and fails, and the source forgets the delete early. The watermark of the
             // successor passes it. Unless the source counts as ahead, this node keeps the deleted members.
-            let has_last_writes = is_early && !self.is_copy() && time > seen.base() && lacks(origin, time.min(until));
+            let has_last_writes = is_early && time > seen.base() && lacks(origin, time.min(until));
             if is_predecessor(origin) {
                 return has_last_writes;
             }

@@ -32,7 +32,7 @@ impl Facts<'_> {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
         let is_concerned = |seen: &Seen| knows_region(seen) || !self.content.ends_only_seen;
-        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && is_concerned(seen))
+        self.sender.seen.is_some_and(|seen| self.is_behind(gone.time) && is_concerned(seen))
     }
 
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
@@ -80,7 +80,7 @@ impl Facts<'_> {
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
     /// collection has this shape here.
     pub(crate) fn has_traced_all(&self, shape: Shape, gone: Stamp) -> bool {
-        let told = self.sender.told.filter(|told| told.traces.may_have_members() && !self.is_copy());
+        let told = self.sender.told.filter(|told| told.traces.may_have_members());
         told.is_some_and(|told| self.doubt_of_key(told, shape, true, gone) == Stamp::ZERO)
     }
 
@@ -92,7 +92,7 @@ impl Facts<'_> {
         let is_traced = |traces: &Traces| traces.may_have_members() && !traces.has_loss(Trace::of_key(self.key));
         traces.is_some_and(is_traced)
             && head.latest.covers(gone)
-            && !(self.is_copy() || self.is_behind(head.lost))
+            && !self.is_behind(head.lost)
             && self.unseen_until(gone, true) | self.missed_ahead(Stamp::ZERO, gone) != 0
     }
 
@@ -100,15 +100,14 @@ impl Facts<'_> {
     /// are left, so the key's own floor may be lower.
     #[inline]
     pub(crate) fn changed_until(&self) -> Stamp {
-        let is_changed =
-            |traces: &Traces| !self.is_copy() && traces.has_change_by(Trace::of_key(self.key), [u64::MAX; 2]);
+        let is_changed = |traces: &Traces| traces.has_change_by(Trace::of_key(self.key), [u64::MAX; 2]);
         if self.here.traces(self.slot).is_some_and(is_changed) { self.floor } else { Stamp::ZERO }
     }
 
     /// The same for the source, with the regions of which such writes have not arrived.
     #[inline]
     pub(crate) fn changed_at_source(&self) -> Option<(Stamp, u64)> {
-        let traces = &self.sender.told.filter(|told| told.traces.may_have_members() && !self.is_copy())?.traces;
+        let traces = &self.sender.told.filter(|told| told.traces.may_have_members())?.traces;
         let until = Stamp::last_at(traces.latest);
         let unseen = self.unseen_until(until, true);
         traces.has_change_by(Trace::of_key(self.key), [unseen; 2]).then_some((until, unseen))
@@ -170,7 +169,7 @@ impl Facts<'_> {
             .map(|time| self.unseen_until(gone.min(Stamp::last_at(time)), true));
         let (key, traces) = (Trace::of_key(self.key), &told.traces);
         let form = Form { shape: shape as u8, lifetime: self.lifetime };
-        if traces.has_key_by(key, unseen) && (self.is_copy() || !traces.is_only_changed(key, unseen, form)) {
+        if traces.has_key_by(key, unseen) && !traces.is_only_changed(key, unseen, form) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
@@ -184,8 +183,7 @@ impl Facts<'_> {
 
     /// Returns the regions with forgotten writes up to a stamp that may not have arrived; one bit for each id.
     fn unseen_until(&self, until: Stamp, is_early: bool) -> u64 {
-        let seen = self.sender.seen.filter(|_| !self.is_copy());
-        seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early))
+        self.sender.seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early))
     }
 
     /// Returns whether this node has itself forgotten up to a stamp behind the frontier, and so has had all removals.
@@ -193,6 +191,6 @@ impl Facts<'_> {
         let untraced = self.here.floor_parts(self.slot).untraced();
         let of_key = if self.here.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
         let of_slot = if untraced.early == Time::ZERO { untraced.stamp.min(self.floor) } else { Stamp::ZERO };
-        !self.is_copy() && gone <= of_key.max(of_slot)
+        gone <= of_key.max(of_slot)
     }
 }

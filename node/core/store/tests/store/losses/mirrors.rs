@@ -1,0 +1,94 @@
+//! A replica holds what its primary holds, although each expires and forgets in its own time.
+
+use node_store::{Feed, Scope, Store};
+
+use super::{Link, members, node, replica_among, run, settle, tend};
+use crate::support::{at_ms, origin};
+
+/// Returns the primary of the first of two regions, its replica, and the other region.
+fn nodes() -> [Store; 3] {
+    let primary = node(1, 2, 1 << 12);
+    let replica = replica_among(&primary, 2);
+    [primary, replica, node(2, 2, 1 << 12)]
+}
+
+fn add_many(store: &Store, key: &str, ms: u64) {
+    let names: Vec<_> = (0..30_000).map(|number| number.to_string()).collect();
+    run(store, &format!("SADD {key} {}", names.join(" ")), ms);
+}
+
+#[test]
+fn collection_that_only_the_primary_has_forgotten_does_not_lose_its_expiry() {
+    let [primary, replica, other] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    ["SADD {t}k old", "PEXPIRE {t}k 10"].iter().for_each(|line| _ = run(primary, line, 1));
+    feed.flow(1);
+    settle(&[primary, other], 2_000);
+    tend(primary, 2_000);
+    // This write leaves a head that names neither a creation nor an expiry.
+    run(primary, "SREM {t}k other", 2_001);
+    feed.flow(2_001);
+    assert_eq!([primary, replica].map(|store| members(store, 2_002).len()), [0, 0]);
+}
+
+#[test]
+fn field_that_has_lapsed_only_at_the_primary_reaches_other_regions_after_a_failover() {
+    let [primary, replica, other] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    run(primary, "HSET {t}k short 1", 1);
+    Link::new(primary, other, 1).flow(1);
+    run(primary, "HPEXPIRE {t}k 10 FIELDS 1 short", 2);
+    feed.flow(2);
+    run(primary, "HSET {t}k long 2", 20);
+    feed.flow(20);
+    replica.begin_incarnation(origin(1, 1), at_ms(21).wall, at_ms(21).wall);
+    Link::new(replica, other, 22).flow(22);
+    assert_eq!(run(other, "HKEYS {t}k", 23), ["long"]);
+}
+
+#[test]
+fn copy_with_a_field_that_has_lapsed_only_at_the_replica_does_not_show_it() {
+    let [primary, replica, _] = &nodes();
+    let fields: Vec<_> = (0..300).map(|number| format!("{number} 1")).collect();
+    run(primary, &format!("HSET {{t}}k short 1 {}", fields.join(" ")), 1);
+    run(primary, "HPEXPIRE {t}k 10 FIELDS 1 short", 2);
+    Link::new(primary, replica, 2).flow(2);
+    assert_eq!(run(replica, "HLEN {t}k", 20), [":300"]);
+    let mut copy = Link::new(primary, replica, 21);
+    copy.feed = Feed::clone_all(primary, Scope::Everything, replica.origin());
+    copy.flow(21);
+    assert_eq!(run(replica, "HLEN {t}k", 22), [":300"]);
+}
+
+#[test]
+fn write_that_passes_a_crowded_replacement_stays_later_than_one_that_has_waited() {
+    let [primary, replica, _] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    run(primary, "SADD {t}k old", 1);
+    feed.flow(1);
+    add_many(primary, "{t}next", 2);
+    run(primary, "RENAME {t}next {t}k", 2);
+    let large = (0..6).map(|number| format!("SET {{t}}{number} {}", "x".repeat(1 << 20)));
+    for line in ["SET {t}x waits".to_owned()].into_iter().chain(large).chain(["SET {t}x passes".to_owned()]) {
+        feed.step(at_ms(3), 1, || {});
+        run(primary, &line, 3);
+    }
+    feed.step(at_ms(3), 1, || {});
+    assert_eq!([run(replica, "GET {t}x", 3), members(replica, 3)], [["passes"], ["old"]]);
+    feed.flow(4);
+    assert_eq!([run(replica, "GET {t}x", 4), run(replica, "SCARD {t}k", 4)], [["passes"], [":30000"]]);
+}
+
+#[test]
+fn write_stays_later_than_a_delete_that_waits_for_a_replacement_in_another_slot() {
+    let [primary, replica, _] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    run(primary, "SADD {t}k old", 1);
+    add_many(primary, "{u}next", 1);
+    feed.flow(1);
+    run(primary, "RENAME {u}next {t}k", 2);
+    (0..3).for_each(|_| _ = feed.step(at_ms(3), 1, || {}));
+    run(primary, "SET {u}next later", 3);
+    feed.flow(4);
+    assert_eq!([run(replica, "GET {u}next", 4), run(replica, "SCARD {t}k", 4)], [["later"], [":30000"]]);
+}
