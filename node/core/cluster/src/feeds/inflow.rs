@@ -113,8 +113,8 @@ impl Inflow {
         is_late || self.drops.is_some_and(|before| before != drops.begun)
     }
 
-    /// Returns whether a later feed has begun. Late items of this one would undo those of the later one, or mark records
-    /// as seen that it has cleared.
+    /// Returns whether a later feed has begun. Late items of this one would undo those of the later one, or mark
+    /// records as seen that it has cleared.
     pub fn is_replaced(&self, mut host: impl FeedHost) -> bool {
         self.feed.is_some_and(|feed| match &self.purpose {
             Purpose::Move(moving) => !host.transfers().brings(self.from, moving.since, feed),

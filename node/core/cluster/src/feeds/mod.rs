@@ -3,8 +3,8 @@
 //! The node that has data dials the node that lacks it, for one of three purposes:
 //!
 //! - [`Purpose::Follow`]: a primary feeds everything to a replica, for as long as both keep their roles. The feed
-//!   starts again whenever either node [drops](Drops) slots. A replica installs items without a look at their stamps, so
-//!   each feed ends the one before it.
+//!   starts again whenever either node [drops](Drops) slots. A replica installs items whatever their stamps are,
+//!   so each feed ends the one before it.
 //! - [`Purpose::Return`]: a node that starts to follow a new primary first sends it the records that it lacks, of
 //!   all regions. This recovers writes that the former primary had acknowledged and its successor had not
 //!   received. For each slot in which it returned something, the replica then reports that it has seen nothing: the

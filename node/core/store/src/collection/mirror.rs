@@ -1,8 +1,8 @@
 //! A mirror takes the pieces of its original as they are. It is a replica, the new owner of a slot, or the loader of a
 //! snapshot. Nothing here asks what a node has seen.
 //!
-//! Pieces arrive in the order in which they were cut, so each is later than what is held. So the mirror takes each head and
-//! each member as it is sent. Three things of its own outlast a piece:
+//! Pieces arrive in the order in which they were cut, so each is later than what is held. The mirror takes each head
+//! and each member as it is sent. Three things of its own outlast a piece:
 //!
 //! - What it has evicted stays missing, until the original has sent all live members again.
 //! - Its removed members stay until it forgets them itself, so its traces and floors account for all of them.
@@ -36,7 +36,7 @@ impl Collection {
         }
         self.clear(sent.cleared);
         if piece.is_small_creation() && self.members.has_endings {
-            // A write stays: a creation leaves out the fields that have lapsed. Other regions may not have their expiry yet.
+            // A write stays: a creation leaves out the fields that have lapsed. Other regions may lack their expiry.
             self.expire_fields(sent.top.time, usize::MAX, false);
         }
 
@@ -91,7 +91,7 @@ impl Collection {
         }
     }
 
-    /// Takes the members of the first pieces of a copy. It needs time for the members that are held, and none for those.
+    /// Takes the members of the first pieces of a copy. Only the members that were held before take time.
     fn take_staged(&mut self, staged: Staged, merged: &mut Merged) {
         let (view, end) = (self.members.view(), staged.end().clone());
         let (mut members, stamps) = staged.finish(self.members.touched);
@@ -181,10 +181,8 @@ impl Merged {
             self.is_regained_at_once |= held.is_some_and(|held| held.stamp >= sent.stamp);
             return self.note(sent.stamp);
         }
-        if let Some(writes) = held
-            .filter(|held| held.value.is_some() && sent.value.is_some())
-            .and_then(|held| Tally::growth(&held, &sent, Stamp::ZERO))
-        {
+        let live = held.filter(|held| held.value.is_some() && sent.value.is_some());
+        if let Some(writes) = live.and_then(|held| Tally::growth(&held, &sent, Stamp::ZERO)) {
             return writes.iter().for_each(|write| self.note(*write));
         }
         let (held, sent) = (Tally::of(held), Tally::of(Some(sent)));

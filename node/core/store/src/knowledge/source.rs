@@ -7,7 +7,7 @@ use crate::progress::{Seen, Told};
 /// What the source of a feed is to this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// What this node mirrors: its primary, the giver of slots, or a snapshot. Its items are installed, and never merged.
+    /// What this node mirrors: its primary, the giver of slots, or a snapshot. Its items are never merged.
     #[default]
     Original,
     /// A replica that returns records. It stamps nothing, so its watermarks are ignored.

@@ -94,8 +94,8 @@ impl Stripe {
         end @ WholeEnd { floor, seen, told, .. }: WholeEnd<'_>,
     ) {
         let is_unsent = |entry: Entry<'_>| {
-            !(entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key()))
-                && !self.has_write_after(entry, floor)
+            let is_kept = entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key());
+            !is_kept && !self.has_write_after(entry, floor)
         };
         let unsent = self.handles_where(slot, is_unsent);
         self.remove_lives(slot, &unsent, floor);
@@ -156,8 +156,8 @@ impl Stripe {
 
     /// Notes in the slot that a piece has raised the floor of its key. A scan brings the traces of an early one.
     ///
-    /// Finality: a replica takes over `gone`, is promoted, and a removed region returns. Unless the slot notes the key as
-    /// forgotten, the returning region keeps members that have ended.
+    /// Finality: a replica takes over `gone`, is promoted, and a removed region returns. Unless the slot notes the key
+    /// as forgotten, the returning region keeps members that have ended.
     fn note_mirrored_floor(&mut self, &Arrival { at, key, content, sender, .. }: &Arrival<'_>, gone: Stamp) {
         if sender.is_scanning && sender.told.is_none() && self.knowledge.arrived(at.slot) < gone.time {
             self.knowledge.note_untraced(at.slot, gone);
