@@ -41,7 +41,7 @@
 //! unsent    changes that no other region may have
 //! staged    a copy that readers get at once
 //! removals  what a full node takes of a piece
-//! older     what a node before 0.4.0 gets of one
+//! older     the form that nodes before 0.4.0 know
 //! ```
 
 mod adopt;

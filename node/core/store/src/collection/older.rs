@@ -1,9 +1,8 @@
-//! Collections for nodes before 0.4.0, which know no remainders, kept expiries or drains.
+//! The form of collections before 0.4.0, without remainders, kept expiries or drains. Only `feed::older` uses it.
 
 use clock::{Stamp, Time};
 
-use super::{Collection, Content, Facts, Head, Merged, Piece, leaf, tally::Tally};
-use crate::records::Clash;
+use super::{Collection, Content, Piece, leaf, tally::Tally};
 
 impl Piece<'_> {
     /// Returns the bytes of this piece for such a node.
@@ -30,16 +29,19 @@ impl Piece<'_> {
     }
 }
 
-impl Collection {
-    /// Notes the conflict if an older region has removed the expiry together with its last member.
-    pub(super) fn note_lost_expiry(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
-        let stamp = piece.head.expiry_stamp;
-        let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == stamp);
-        if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
-            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, facts);
-        }
+impl Content<'_> {
+    /// Returns whether the piece removes a member with this stamp.
+    pub(crate) fn has_removal_at(&self, stamp: Stamp) -> bool {
+        self.leaf.members().any(|member| member.value.is_none() && member.stamp == stamp)
     }
 
+    /// Returns whether the piece has a member that may be drained.
+    pub(crate) fn has_tallies(&self) -> bool {
+        self.leaf.members().any(|member| !member.tally.is_empty())
+    }
+}
+
+impl Collection {
     /// Makes the members of a piece what an older region gets of them.
     ///
     /// Agreement: a new primary drains a sum before a link has told it of that region.

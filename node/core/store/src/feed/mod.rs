@@ -23,7 +23,7 @@
 //!
 //! ```text
 //! vocabulary lists the items
-//! older      translates them for a consumer of an older version
+//! older      translates them for nodes of older versions
 //! start      finds out what a new consumer lacks
 //! poll       sends the next items, and then a watermark
 //! walk       visits the stripes

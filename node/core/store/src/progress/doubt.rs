@@ -17,7 +17,7 @@
 //!
 //! A record behind the frontier causes no doubt about writes that had not arrived: see [`known`](super::known).
 
-use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use clock::{Incarnation, Origin, RegionId, Time};
 
 use super::{floor::Untraced, seen::Seen};
 
@@ -49,13 +49,6 @@ pub(crate) fn is_real(origin: Origin) -> bool {
 }
 
 impl Forgotten {
-    /// Returns what a node that does not say so may have forgotten: all that it has `seen`, up to its floor.
-    pub(crate) fn guess(floor: Stamp, seen: &Seen) -> Self {
-        let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
-        let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
-        Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX, lost: floor.time }
-    }
-
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(crate) fn doubt(&self, seen: &Seen) -> Time {
         self.doubt_under(|_| Time::MAX, seen)

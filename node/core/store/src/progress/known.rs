@@ -11,7 +11,7 @@
 use clock::{RegionId, Time};
 
 use super::{doubt::all_of, seen::Seen};
-use crate::records::{bit, regions_in};
+use crate::records::bit;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,13 +23,6 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// Returns what a node before 0.4.0 is taken to have had: everything of these regions, with one bit for each id.
-    pub(crate) fn of_regions(regions: u64) -> Self {
-        let mut known = Self::default();
-        regions_in(regions).for_each(|region| known.note(region, Time::MAX, false));
-        known
-    }
-
     pub(crate) fn note(&mut self, region: RegionId, time: Time, is_absent: bool) {
         if time > Time::ZERO {
             self.times.advance(all_of(region), time);

@@ -75,8 +75,7 @@ impl Stripe {
                 return Ok(Outcome::Applied);
             }
             if !(is_fold || is_value && head.is_ended_by(record.stamp)) {
-                let merge = |stripe: &mut Self| stripe.apply_under_collection(at, record, sender_seen, now);
-                let outcome = self.correcting_older(at, record.key, record.stamp, now, merge)?;
+                let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
                 self.disturb_fill(at, record.key, record.stamp, outcome);
                 return Ok(outcome);
             }
@@ -154,14 +153,11 @@ impl Stripe {
             return Ok(Outcome::Refused);
         }
         self.drop_flushed(at);
-        let mut found = self.find(at, part.key);
+        let found = self.find(at, part.key);
         let entry = found.map(|handle| Entry::at(&self.heap, handle));
         if let Some(held) = entry.filter(|entry| entry.is_collection() && entry.stamp() >= part.life) {
             let is_string = self.string_in(held).is_some();
             return if is_string { self.apply_part_to_base(at, part, now) } else { Ok(Outcome::Stale) };
-        }
-        if let Some(handle) = found {
-            found = Some(self.adopt_name(at, handle, part, now)?);
         }
         let held = found.map(|handle| Entry::at(&self.heap, handle).life());
         let merged = merge_part(held, self.floor_over(at.slot, part.key, part.stamp), part.life, part.stamp);
@@ -206,7 +202,7 @@ impl Stripe {
     }
 
     #[cold]
-    pub(super) fn note_conflict(&mut self, key: &[u8], conflict: (Clash, Stamp, Stamp), now: Time) {
+    pub(crate) fn note_conflict(&mut self, key: &[u8], conflict: (Clash, Stamp, Stamp), now: Time) {
         self.counters.conflicts += 1;
         self.ledger.note(key, conflict, now);
     }

@@ -14,7 +14,7 @@ use crate::{
 impl Stripe {
     /// Compresses the value that was just written to the record of a key, if it is long enough.
     #[inline]
-    pub(super) fn compress_written(&mut self, at: Address, key: &[u8], value: &[u8]) {
+    pub(crate) fn compress_written(&mut self, at: Address, key: &[u8], value: &[u8]) {
         if value.len() >= self.settings.compress_from() {
             self.compress_record(at, key);
         }

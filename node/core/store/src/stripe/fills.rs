@@ -157,7 +157,7 @@ impl Stripe {
 
     /// Drops the fill of a key and voids its tokens, because a record takes their place. Replicas get that record.
     #[inline(never)]
-    pub(super) fn replace_fill(&mut self, at: Address, key: &[u8]) {
+    pub(crate) fn replace_fill(&mut self, at: Address, key: &[u8]) {
         if !self.settings.is_sabotaged(Sabotage::TokensSurvive) {
             self.fills.tokens.void(at);
         }

@@ -118,7 +118,7 @@ impl Stripe {
 
     /// Removes the entries at an address that a flush has ended. Call it before a key is looked up.
     #[inline(always)]
-    pub(super) fn drop_flushed(&mut self, at: Address) {
+    pub(crate) fn drop_flushed(&mut self, at: Address) {
         if self.flushes.is_sweeping() {
             self.drop_flushed_at(at);
         }

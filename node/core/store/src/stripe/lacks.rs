@@ -15,7 +15,7 @@
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Stripe, older::may_be_renamed};
+use super::Stripe;
 use crate::{
     lacks::{Due, LackKey},
     memory::{Entry, Handle},
@@ -177,6 +177,6 @@ impl Stripe {
         let is_missing =
             |held: Entry<'_>| held.kind() == Kind::Evicted && (held.stamp() == life || held.is_collection());
         let is_remainder = |held| self.stored(held).is_some_and(|stored| stored.head().dropped > Time::ZERO);
-        held.is_none_or(|held| is_missing(held) || is_remainder(held) || may_be_renamed(held, life, part))
+        held.is_none_or(|held| is_missing(held) || is_remainder(held) || held.may_be_renamed(life, part))
     }
 }

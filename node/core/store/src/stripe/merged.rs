@@ -51,9 +51,6 @@ impl Stripe {
     ) -> Result<Outcome, HeapFull> {
         let collection = &mut *open.collection;
         let may_serve = arrival.sender.source == Source::Region && self.knowledge.may_stamp(at.slot);
-        if may_serve && merged.has_changed && !self.settings.takes_remainders(now) {
-            collection.end_taken(content);
-        }
         if merged.doubted > Time::ZERO && may_serve && self.fetches(key, now) && collection.serve_rest() {
             (merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
         }

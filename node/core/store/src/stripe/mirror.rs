@@ -14,7 +14,6 @@ use crate::{
     collection::{Content, Head, Staged},
     knowledge::Sender,
     memory::{Entry, Handle, HeapFull, Item},
-    progress::Forgotten,
     records::{Address, Kind, Outcome, Record, State},
 };
 
@@ -91,7 +90,7 @@ impl Stripe {
         &mut self,
         slot: Slot,
         whole: &Whole,
-        end @ WholeEnd { floor, seen, told, .. }: WholeEnd<'_>,
+        end @ WholeEnd { floor, forgotten, seen, told, .. }: WholeEnd<'_>,
     ) {
         let is_unsent = |entry: Entry<'_>| {
             let is_kept = entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key());
@@ -102,12 +101,11 @@ impl Stripe {
         if self.fills.are_used() {
             self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
         }
-        let forgotten = whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen));
         self.note_lost_at_source(slot, end, forgotten.lost.min(floor.time));
         // Agreement: a move starts again, and brings a value of which the replicas have kept the marker.
         let mut has_changed = mem::take(&mut self.table_mut(slot).has_early_drops) || !unsent.is_empty();
         if floor > Stamp::ZERO {
-            self.knowledge.copy_forgotten(slot, &end.counted(forgotten), told, floor);
+            self.knowledge.copy_forgotten(slot, forgotten, told, floor);
             has_changed |= self.inherit_floor(slot, floor);
         }
         if has_changed {

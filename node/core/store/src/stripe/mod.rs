@@ -34,7 +34,6 @@ mod large;
 mod lookup;
 mod merged;
 mod mirror;
-mod older;
 mod pieces;
 mod progress;
 mod resend;

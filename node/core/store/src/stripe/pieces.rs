@@ -34,9 +34,7 @@ impl Stripe {
         if self.precedes_replacement(at, key, content, sender) {
             return self.apply_content(at, key, &content.before_replacement(), None, sender, now);
         }
-        self.correcting_older(at, key, content.head.top, now, |stripe| {
-            stripe.apply_content(at, key, content, staged, sender, now)
-        })
+        self.apply_content(at, key, content, staged, sender, now)
     }
 
     /// Returns whether a piece has overtaken the replacement of its key, which a third region is still sending. Readers

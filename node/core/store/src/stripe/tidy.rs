@@ -96,7 +96,7 @@ impl Stripe {
     }
 
     /// Changes the collection of a key for a reason of this node alone. If the heap is full, it may stay as it was.
-    pub(super) fn change_collection(&mut self, at: Address, key: &[u8], change: impl FnOnce(&mut Collection)) {
+    pub(crate) fn change_collection(&mut self, at: Address, key: &[u8], change: impl FnOnce(&mut Collection)) {
         let found = self.find(at, key).filter(|handle| Entry::at(&self.heap, *handle).is_collection());
         if found.is_some() {
             let mut open: Open = self.open(at.slot, key, found);

@@ -210,7 +210,7 @@ impl Stripe {
     }
 
     /// Changes when the life at `handle` ends.
-    pub(super) fn set_end(&mut self, at: Address, handle: Handle, end: End) -> Result<(), HeapFull> {
+    pub(crate) fn set_end(&mut self, at: Address, handle: Handle, end: End) -> Result<(), HeapFull> {
         let kept = self.replace(at, handle, |heap| entry::set_end(heap, handle, end))?;
         let is_value = Entry::at(&self.heap, kept).kind() == Kind::Value;
         if is_value {

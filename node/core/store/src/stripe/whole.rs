@@ -50,9 +50,13 @@ pub(crate) struct Whole {
 #[derive(Clone, Copy)]
 pub(crate) struct WholeEnd<'a> {
     pub(crate) source: Source,
-    /// Whether the source has the same rules for key prefixes as this node.
-    pub(crate) rules_agree: bool,
     pub(crate) floor: Stamp,
+    /// What that floor stands for.
+    pub(crate) forgotten: &'a Forgotten,
+    /// Whether the source has said so. Otherwise every record under its floor is in doubt.
+    pub(crate) is_exact: bool,
+    /// What the source has had of each region.
+    pub(crate) had: &'a Known,
     /// What the source has seen of the slot.
     pub(crate) seen: &'a Seen,
     /// The names that it has forgotten early, if it has said so.
@@ -60,14 +64,6 @@ pub(crate) struct WholeEnd<'a> {
     /// Whether parts of large collections are still to come, and then the end again.
     pub(crate) is_preliminary: bool,
     pub(crate) now: Time,
-}
-
-impl WholeEnd<'_> {
-    /// Returns what counts of all that the source has `forgotten`. Under other rules, any key may have been withheld.
-    pub(super) fn counted(self, forgotten: Forgotten) -> Forgotten {
-        let time = self.floor.time;
-        if self.rules_agree { forgotten } else { Forgotten { withheld: time, withheld_early: time, ..forgotten } }
-    }
 }
 
 /// The times up to which entries are in doubt; zero where none is.
@@ -132,16 +128,15 @@ impl Stripe {
         if end.source == Source::Original {
             return self.mirror_whole(slot, whole, end);
         }
-        let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
-        let forgotten = end.counted(whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen)));
+        let WholeEnd { source, floor, forgotten, is_exact, seen, .. } = end;
         let doubts_at = |forgotten: &Forgotten, has: &Seen| {
             if self.settings.is_sabotaged(Sabotage::DoubtsAll) {
                 return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
             }
             let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
-            Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
+            Doubts { records: if is_exact { doubt } else { floor.time }, fills: doubt, withheld }
         };
-        let [has, has_for_own] = self.knowledge.seen_against(slot, &forgotten, (source, seen), matrix);
+        let [has, has_for_own] = self.knowledge.seen_against(slot, forgotten, (source, seen), matrix);
         // Finality: this region is removed before it has heard a new one, which then deletes its keys.
         let was_absent = source == Source::Region && end.told.is_some_and(Told::was_absent);
         let has_for_own = if was_absent { has.clone() } else { has_for_own };
@@ -149,18 +144,17 @@ impl Stripe {
             let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
             parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))
         };
-        let guessed = Known::of_regions(if end.told.is_some() { 0 } else { forgotten.regions });
         let unseen = [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
             .map(|until| forgotten.unseen_regions(&has, until));
         let judge = Judge {
-            others: doubts_at(&forgotten, &has),
-            own: doubts_at(&forgotten, &has_for_own),
+            others: doubts_at(forgotten, &has),
+            own: doubts_at(forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
             unseen,
             changed: self.changed_at_source(slot, &whole.kept, end, unseen),
-            known: end.told.map_or(&guessed, |told| &told.known),
+            known: end.had,
             has_local: source != Source::Region,
-            lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
+            lost: if is_exact && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
         let (doubts, own) = (judge.others, self.origin().region());
         let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
@@ -182,12 +176,12 @@ impl Stripe {
         let may_wait = whole.is_incomplete && forgotten.regions != u64::MAX;
         if (doubts.records > Time::ZERO || is_refilled) && !may_wait {
             let before = self.knowledge.forgotten(slot);
-            self.knowledge.inherit(slot, &forgotten, floor.time);
+            self.knowledge.inherit(slot, forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
             has_changed |= self.knowledge.forgotten(slot) != before;
             match end.told {
                 Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, unseen[0]),
-                None => self.knowledge.inherit_untraced(slot, &forgotten, floor),
+                None => self.knowledge.inherit_untraced(slot, forgotten, floor),
             }
             has_changed |= self.inherit_floor(slot, floor);
         }

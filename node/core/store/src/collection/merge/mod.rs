@@ -69,7 +69,6 @@ impl Collection {
         if piece.shape == self.members.shape {
             self.merge_members(piece, staged, &before, adopts, facts, &mut merged);
         }
-        self.note_lost_expiry(piece, &before, facts, &mut merged);
 
         self.take_lacks(piece, &before, facts);
         self.take_lost(piece, &before, facts, &mut merged);

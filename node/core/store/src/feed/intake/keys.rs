@@ -6,7 +6,10 @@ use node_protocol::slot::Slot;
 use super::{Intake, deposed, full};
 use crate::{
     collection::{Content, Piece},
-    feed::FeedItem,
+    feed::{
+        FeedItem,
+        older::{Correction, lives},
+    },
     knowledge::{Sender, Source},
     memory::{Entry, HeapFull},
     progress::Seen,
@@ -35,6 +38,7 @@ impl Intake {
             self.count(Outcome::Refused);
             return Ok(());
         }
+        let correction = Correction::before(stripe, item, now.wall);
         let outcome = match *item {
             FeedItem::Record { slot, record } => {
                 let at = stripe.address(slot, record.key);
@@ -101,6 +105,9 @@ impl Intake {
             }
             _ => return Ok(()),
         };
+        if let Some(correction) = correction.filter(|_| outcome == Outcome::Applied) {
+            correction.apply(stripe, self.source, sender_seen, now.wall)?;
+        }
         self.count(outcome);
         Ok(())
     }
@@ -110,8 +117,9 @@ impl Intake {
     fn take_part(&mut self, stripe: &mut Stripe, at: Address, part: &Part<'_>, now: Time) -> Result<Outcome, HeapFull> {
         let holds_life = self.last_life.take() == Some(part.life);
         let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
+        lives::adopt_name(stripe, at, part, now)?;
         let outcome = match stripe.apply_part(at, part, now)? {
-            Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
+            Outcome::Stale if lives::join_renamed(stripe, at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
             outcome => outcome,
         };
         if outcome == Outcome::Applied || stripe.knowledge.is_news(at.slot, part.stamp) {

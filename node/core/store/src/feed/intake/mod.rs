@@ -13,6 +13,7 @@ mod full;
 mod keys;
 mod sections;
 mod waiting;
+mod whole;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -28,7 +29,7 @@ use crate::{
     node::Store,
     progress::{Seen, Told},
     records::{Address, Outcome, Record, State, bit},
-    stripe::{Glance, Kept, Restamping, Stripe, Whole, WholeEnd},
+    stripe::{Glance, Kept, Restamping, Stripe, Whole},
 };
 
 /// The number of records by outcome.
@@ -237,19 +238,6 @@ impl Intake {
         Ok(())
     }
 
-    /// Drops what the source of a whole slot has forgotten, while parts of large collections are still to come. The
-    /// end of the scan does so again, with the exact floor.
-    #[cold]
-    fn drop_forgotten(&self, store: &Store, stripe: &mut Stripe, slot: Slot, now: Now) {
-        let Some(whole @ Whole { forgotten: Some(forgotten), .. }) = self.whole.get(&slot) else { return };
-        let floor = forgotten.latest.iter().map(|(origin, time)| Stamp { time, origin }).max().unwrap_or(Stamp::ZERO);
-        let rules_agree = !self.prefixes_differ(store);
-        let told = self.scanning.get(&slot).and_then(Option::as_ref);
-        let (source, seen) = (self.source, &Seen::new());
-        let end = WholeEnd { source, rules_agree, floor, seen, told, is_preliminary: true, now: now.wall };
-        stripe.finish_whole(slot, whole, end, &store.matrix());
-    }
-
     /// Processes an item that is not about a single slot.
     #[inline(never)]
     fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>, now: Time) {
@@ -340,9 +328,7 @@ impl Intake {
             FeedItem::SlotEnd { slot, floor, seen } => {
                 let (whole, told) = (self.whole.remove(slot).unwrap_or_default(), self.scanning.remove(slot).flatten());
                 if let Some(floor) = *floor {
-                    let (source, rules_agree, told) = (self.source, !self.prefixes_differ(store), told.as_ref());
-                    let end = WholeEnd { source, rules_agree, floor, seen, told, is_preliminary: false, now: now.wall };
-                    stripe.finish_whole(*slot, &whole, end, &store.matrix());
+                    self.end_whole(store, stripe, (*slot, &whole), (floor, Some(seen)), told.as_ref(), now);
                     if self.has_taken {
                         stripe.drop_unsent_fills(*slot, &whole);
                     }

@@ -137,6 +137,12 @@ impl<'a> Entry<'a> {
         self.0[0] & PARTIAL != 0
     }
 
+    /// Returns whether the entry may be the `life` that a `part` names, under the stamp of an earlier part.
+    pub(crate) fn may_be_renamed(self, life: Stamp, part: Stamp) -> bool {
+        let is_string = self.kind() != Kind::Tombstone && !self.is_partial() && !self.is_collection();
+        is_string && life < self.stamp() && self.newest() < part
+    }
+
     /// Returns whether the entry is the fill of its key.
     #[inline]
     pub(crate) const fn is_fill(self) -> bool {

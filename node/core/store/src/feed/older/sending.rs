@@ -2,8 +2,7 @@
 //!
 //! A replacement that needs the entry is made where that entry is sent: a whole value for a part or for patches.
 
-use super::FeedItem;
-use crate::collection::Piece;
+use crate::{collection::Piece, feed::FeedItem};
 
 /// The items that a consumer understands. Each vocabulary includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +20,7 @@ pub enum Vocabulary {
 
 impl Vocabulary {
     /// Emits what a consumer with an older vocabulary understands of an item. Returns the bytes that it took.
-    pub(super) fn translate(self, item: &FeedItem<'_>, emit: &mut dyn FnMut(&FeedItem<'_>) -> usize) -> usize {
+    pub(crate) fn translate(self, item: &FeedItem<'_>, emit: &mut dyn FnMut(&FeedItem<'_>) -> usize) -> usize {
         match *item {
             _ if self < Self::first_with(item) => 0,
             FeedItem::Piece { slot, piece } => {
