@@ -7,7 +7,7 @@ use node_protocol::slot::{SLOTS, Slot};
 
 use super::{Feed, FeedItem, context::Context, lane::Lane};
 use crate::{
-    collection::{Shape, Stored},
+    collection::Shape,
     limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::Entry,
     records::Kind,
@@ -63,12 +63,16 @@ impl Lane {
             if let Some(entry) =
                 stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot))
             {
+                // A write stays: after this node's `seen`, a remainder would cause doubt without its slot's traces.
+                for counter in counters_beside(stripe, context, slot, entry).filter(|it| sent.insert(it.key())) {
+                    bytes += context.emit_record(stripe, slot, counter, News::ALL, emit);
+                    looks += 1;
+                }
                 if last.replace(slot) != last {
                     bytes += context.emit_seen(stripe, slot, emit);
                 }
                 bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
-                let counters = counters_beside(stripe, context, slot, entry).filter(|it| sent.insert(it.key()));
-                for later in written_since(stripe, context, slot, entry).chain(counters) {
+                for later in written_since(stripe, context, slot, entry) {
                     bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
                     looks += 1;
                 }
@@ -109,16 +113,11 @@ fn counters_beside<'s>(
         let is_third = origin.region() != context.consumer.region() && !context.carries(origin, Some(slot));
         is_third && time > stripe.settings.frontier()
     };
-    let recent = move |entry: Entry<'s>| {
-        let counter = stripe.stored(entry).filter(|it| it.shape() == Shape::Counter && entry.kind() == Kind::Value);
-        counter.filter(|counter| counter.head().latest.iter().any(is_ahead))
+    let is_recent = move |entry: &Entry<'s>| {
+        let counter = stripe.stored(*entry).filter(|it| it.shape() == Shape::Counter && entry.kind() == Kind::Value);
+        counter.is_some_and(|counter| counter.head().latest.iter().any(is_ahead))
     };
-    // A write stays: a remainder with a recent floor may cause doubt, unless its slot's traces come with it.
-    let is_safe = move |counter: Stored<'_>| {
-        let head = counter.head();
-        !head.is_partial() || head.gone.time <= stripe.settings.frontier() || stripe.knowledge.traces(slot).is_none()
-    };
-    others_in(stripe, slot, answer, recent(answer).is_some()).filter(move |entry| recent(*entry).is_some_and(is_safe))
+    others_in(stripe, slot, answer, is_recent(&answer)).filter(is_recent)
 }
 
 /// Returns the other records of an answer's slot, if they `are_needed`. A large slot is too costly to search each time.
