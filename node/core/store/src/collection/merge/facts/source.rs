@@ -136,10 +136,14 @@ impl Facts<'_> {
         let has_met = ours.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
         // A predecessor has met the others if the source has more of its writes than this node.
         let is_predecessor = |origin| are_siblings(origin, self.here.origin()) && origin != self.here.origin();
-        // A write stays: this node forgets an old incarnation, and a returning region still lists it.
+        // A write stays: this node forgets an old incarnation, or starts empty after it, and a returning region still
+        // lists it.
         let is_forgotten = |of: Origin| {
             let is_later = |other: Origin| is_predecessor(other) && other.incarnation().is_after(of.incarnation());
-            has_met && is_predecessor(of) && ours.listed(of).is_none() && ours.iter().any(|(other, _)| is_later(other))
+            has_met
+                && is_predecessor(of)
+                && ours.listed(of).is_none_or(|time| time == Time::ZERO)
+                && ours.iter().any(|(other, _)| is_later(other))
         };
         let lacks = |origin, time| time > ours.at(origin) && !is_forgotten(origin);
         let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && lacks(origin, time));
