@@ -391,9 +391,6 @@ pub(crate) const SPARED_BUDGET_SHARES: usize = 16;
 /// How many of them are forgotten at once to make room for another one. Policy: the periodic work does the rest.
 pub(crate) const SPARED_FORGOTTEN_AT_ONCE: usize = 4;
 
-/// The walks over a collection that look for a time which no share spans. Policy: all members are dropped.
-pub(crate) const SHARE_OVERLAPS_MAX: usize = 4;
-
 /// How long some region is not heard before creations are sent with what their slot has seen.
 pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(1);
 

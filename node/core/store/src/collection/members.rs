@@ -614,12 +614,13 @@ impl Members {
     }
 
     /// As [`keep_after`](Self::keep_after), for writes that have not ended and [may come back](Tally::drop_until).
-    pub(super) fn drop_until(&mut self, stamp: Stamp) {
+    /// A later member keeps all that began after the `missing` writes, which cannot have ended that.
+    pub(super) fn drop_until(&mut self, missing: Stamp, stamp: Stamp) {
         let mut parted = Vec::new();
         self.view().changes(&Place::default(), (stamp.time, 0), |members| {
             for member in members.filter(|member| member.oldest() <= stamp && stamp < member.stamp) {
                 let mut tally = Tally::of(Some(member));
-                tally.drop_until(stamp);
+                tally.drop_until(missing);
                 parted.extend(tally.write(self.shape).map(|written| (member.name.to_vec(), written)));
             }
             true

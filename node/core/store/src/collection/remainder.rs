@@ -9,13 +9,11 @@
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
-//! The exceptions are a whole sum, which an eviction has kept or another region has sent, a share that a drain has
-//! taken, and the expiry of a field.
+//! The exceptions are a whole sum, which an eviction has kept or another region has sent, a share that began after
+//! the missing writes or that a drain has taken, and the expiry of a field.
 //!
 //! So to become a remainder, a hidden collection drops its older members. While that would drop [`Unsent`] ones, it
 //! stays hidden instead.
-
-use std::iter::successors;
 
 use clock::{Origin, Stamp, Time};
 
@@ -29,7 +27,7 @@ use super::{
     tally::Tally,
     unsent::Unsent,
 };
-use crate::limits::{CREATION_SPAN, SHARE_OVERLAPS_MAX};
+use crate::limits::CREATION_SPAN;
 
 impl Collection {
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
@@ -212,14 +210,10 @@ impl Collection {
 
     /// Drops the members that a missing write up to a time may have ended. Later ones stay: no other node may have them.
     fn drop_until(&mut self, time: Time) {
-        match self.parting(time) {
-            None => {}
-            Some(Time::MAX) => self.drop_members(),
-            Some(time) => {
-                self.lack_until(time);
-                (self.head.dropped, self.head.copied) = (Time::ZERO, None);
-                self.members.drop_until(Stamp::last_at(time));
-            }
+        if let Some(parting) = self.parting(time) {
+            self.lack_until(parting);
+            (self.head.dropped, self.head.copied) = (Time::ZERO, None);
+            self.members.drop_until(Stamp::last_at(time), Stamp::last_at(parting));
         }
     }
 
@@ -236,9 +230,8 @@ impl Collection {
         if !members.view().has_change(Time::ZERO, |member| member.oldest().time <= time && !is_drained(member)) {
             return None;
         }
-        // A share cannot be split, and may reach into another one.
-        let time = successors(Some(time), |time| members.last_across(*time)).take(SHARE_OVERLAPS_MAX).last()?;
-        Some(if members.last_across(time).is_some() { Time::MAX } else { time })
+        // A share cannot be split.
+        Some(members.last_across(time).unwrap_or(time))
     }
 
     /// Notes that the members' writes up to a time are missing.

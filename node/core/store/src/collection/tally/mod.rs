@@ -264,9 +264,11 @@ impl<'a> Tally<'a> {
         self.shares.iter_mut().for_each(|share| share.clear(stamp));
     }
 
-    /// Leaves out the terms up to a stamp, which may come back. What limits them stays: the expiry, and a bound.
+    /// Leaves out the base and the shares that began up to a stamp, which may come back. What limits them stays: the
+    /// expiry, and a bound.
     pub(super) fn drop_until(&mut self, stamp: Stamp) {
         let (bound, ending) = (self.base.filter(Base::is_bound), self.ending);
+        self.shares.retain(|share| share.oldest() > stamp);
         self.clear(stamp);
         (self.base, self.ending) = (self.base.or(bound), ending);
     }
