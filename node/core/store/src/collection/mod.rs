@@ -436,6 +436,12 @@ impl<'a> Stored<'a> {
         self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
     }
 
+    /// Returns whether a removed member may have a tally, as one that was drained has.
+    pub(crate) fn may_have_drained(&self) -> bool {
+        let in_leaf = || self.leaf().members().any(|member| member.value.is_none() && !member.tally.is_empty());
+        self.removed() > 0 && self.large.map_or_else(in_leaf, |large| large.members.oldest_counted() < Time::MAX)
+    }
+
     /// Returns whether a write that meets a condition counts toward the value of any member.
     pub(crate) fn has_term(&self, condition: impl Fn(Stamp) -> bool) -> bool {
         self.view().has_change(Time::ZERO, |member| Tally::of(Some(member)).terms().any(&condition))

@@ -95,7 +95,7 @@ impl Knowledge {
 
     /// Returns whether a removed region may be expected back.
     #[inline]
-    pub(super) fn keeps_lists(&self) -> bool {
+    pub(crate) fn keeps_lists(&self) -> bool {
         (self.settings.has_absent_peers() || self.newcomers() & self.settings.former_peers() != 0)
             && self.settings.frontier() < self.absence_start().after(ABSENCE_LISTED_MAX)
     }

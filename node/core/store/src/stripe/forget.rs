@@ -49,7 +49,7 @@ impl Stripe {
                 Some(handle) if self.stop_hiding(grave.slot, handle) => {}
                 Some(handle) if waits && self.is_awaited(grave.slot, handle) => {}
                 Some(handle) if waits => self.forget_or_spare(grave, handle),
-                Some(handle) if self.stop_waiting(grave.slot, handle) => {}
+                Some(handle) if self.stop_waiting(grave.slot, handle) || self.awaits_return(handle) => {}
                 Some(handle) => self.forget_as(grave.slot, handle, false),
                 None => {}
             }
@@ -75,7 +75,8 @@ impl Stripe {
     /// Adds the entry at `handle`, a tombstone or marker that was just installed.
     pub(super) fn bury(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).newest();
-        if self.is_forgettable(at.slot, stamp.time) && !self.hides_own_writes(at.slot, Entry::at(&self.heap, handle)) {
+        let stays = || self.hides_own_writes(at.slot, Entry::at(&self.heap, handle)) || self.awaits_return(handle);
+        if self.is_forgettable(at.slot, stamp.time) && !stays() {
             self.forget_as(at.slot, handle, false);
             self.publish();
             return;
@@ -311,7 +312,7 @@ impl Stripe {
             }
             self.graveyard.drop_next_spared();
             match buried {
-                Some(handle) if !waits && self.stop_waiting(grave.slot, handle) => {}
+                Some(handle) if !waits && (self.stop_waiting(grave.slot, handle) || self.awaits_return(handle)) => {}
                 Some(handle) if !self.is_awaited(grave.slot, handle) => self.forget(grave.slot, handle),
                 _ => {}
             }

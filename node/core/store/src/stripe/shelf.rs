@@ -36,6 +36,8 @@ pub(super) struct Shelf {
     pub(super) removed_bytes: usize,
     /// Keys with removed members, and a time that none of these exceeded when the key was added.
     pub(super) untidy: VecDeque<(Address, Time)>,
+    /// Keys that were taken out of that queue, since their drains wait for a removed region.
+    pub(super) drained: Vec<Address>,
     /// Keys of which a copy is arriving, and until when they are kept for its next piece.
     pub(super) copying: BTreeMap<Address, Time>,
     pub(super) garbage: Garbage,

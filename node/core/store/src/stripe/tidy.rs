@@ -1,16 +1,18 @@
 //! What a stripe does to collections by itself: it expires, evicts and flushes them, and forgets removed members.
 
+use std::mem;
+
 use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Stripe, collections::Open};
+use super::{Stripe, collections::Open, shelf::Shelf};
 use crate::{
-    collection::Collection,
+    collection::{Collection, Stored},
     events::Class,
     limits::PURGED_LEAVES_PER_HOLD,
     memory::{Entry, Handle, Item},
     progress::Trace,
-    records::{Address, Kind, Sabotage},
+    records::{Address, Kind, Sabotage, bit},
 };
 
 impl Stripe {
@@ -18,16 +20,26 @@ impl Stripe {
     /// dropped collections. Does about as much as examining `items_max` entries. Returns whether there may be more.
     pub(crate) fn tidy(&mut self, items_max: usize) -> bool {
         self.end_stalled_copies();
+        self.release_drains();
         let mut is_more =
             self.collections.garbage.free(items_max) | self.continue_expiring() | self.continue_expiring_fields();
         for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
-            if !(is_due || self.settings.must_forget_removals(time, self.knowledge.hlc.last())) {
+            // The frontier never passes a slot that has moved away.
+            let waits = || {
+                self.entries_at(at).next().is_some()
+                    && !self.settings.must_forget_removals(time, self.knowledge.hlc.last())
+            };
+            if !is_due && waits() {
                 return is_more;
             }
             self.collections.untidy.pop_front();
             let passed = self.collections.due.passed.remove(&at).filter(|_| is_due);
+            if self.keeps_drains() && self.entries_at(at).any(|entry| self.has_drained_absent(entry)) {
+                self.collections.drained.push(at);
+                continue;
+            }
             for key in self.collections_at(at, |entry| self.stored(entry).is_some_and(|it| it.head().is_queued)) {
                 let frontier = self.settings.frontier();
                 let until = if self.is_forgettable(at.slot, frontier) { time.max(frontier) } else { time };
@@ -42,6 +54,38 @@ impl Stripe {
         }
         is_more |= !self.collections.untidy.is_empty();
         is_more
+    }
+
+    /// Returns whether a collection is not forgotten, since it has a drain that a removed region has yet to get.
+    ///
+    /// A write stays: a region is removed, the others drain one of its cells, and it goes on adding to that cell. Only
+    /// the drain says how much was read. If it were forgotten, all of the cell would end at the region's return.
+    #[inline]
+    pub(super) fn awaits_return(&self, handle: Handle) -> bool {
+        self.keeps_drains() && self.has_drained_absent(Entry::at(&self.heap, handle))
+    }
+
+    /// Returns whether a removed region is expected back, and half of the budget for tombstones is free.
+    #[inline]
+    fn keeps_drains(&self) -> bool {
+        let has_room = || self.settings.tombstone_bytes() < self.settings.tombstone_bytes_max() / 2;
+        self.settings.has_absent_peers() && self.knowledge.keeps_lists() && has_room()
+    }
+
+    fn has_drained_absent(&self, entry: Entry<'_>) -> bool {
+        self.stored(entry).filter(Stored::may_have_drained).map(|stored| stored.head()).is_some_and(|head| {
+            head.latest
+                .iter()
+                .any(|write| write > head.cleared && self.knowledge.members() & bit(write.origin.region()) == 0)
+        })
+    }
+
+    /// Queues the drains that no longer [wait](Self::awaits_return). Forgetting them buries their entries again.
+    fn release_drains(&mut self) {
+        if !self.collections.drained.is_empty() && !self.keeps_drains() {
+            let Shelf { drained, untidy, .. } = &mut self.collections;
+            mem::take(drained).into_iter().for_each(|at| untidy.push_front((at, Time::ZERO)));
+        }
     }
 
     /// Forgets some members that were removed up to a time. Returns whether there are more.

@@ -184,3 +184,23 @@ fn report_of_a_region_that_knows_of_a_slot_move_first_hides_no_write_in_that_slo
     (9..11).for_each(|ms| onward.flow(ms));
     assert_eq!(run(&us, "GET {t}k", 11), ["v"]);
 }
+
+#[test]
+fn removed_members_of_a_slot_that_has_left_do_not_hold_back_those_of_others() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+    let (left, stripe) = (Slot::of(b"t"), us.stripe_of(Slot::of(b"t")));
+    let mut others = (0..).map(|number| format!("k{number}"));
+    let other = others.find(|key| us.stripe_of(Slot::of(key.as_bytes())) == stripe).unwrap();
+    for key in ["{t}k", &other] {
+        run(&us, &format!("SADD {key} a b"), 1);
+        run(&us, &format!("SREM {key} a"), 2);
+    }
+    let mut owned = SlotSet::all();
+    owned.remove(left);
+    us.set_owned(owned, 1);
+    us.lock(stripe).clear_slot(left);
+    eu.set_owned(us.owned().as_deref().cloned().unwrap(), 1);
+    [10, 5_000].into_iter().for_each(|ms| settle(&[&us, &eu], ms));
+    assert!(us.settings().frontier() > at_ms(2).wall);
+    assert_eq!(us.settings().tombstone_bytes(), 0);
+}

@@ -1,6 +1,7 @@
 //! A region is removed and added again. What it wrote meanwhile arrives, and what the others ended stays ended.
 
 use clock::Incarnation;
+use node_protocol::slot::Slot;
 use node_store::{EvictionPolicy, FeedItem, Store};
 
 use super::{Link, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask, tend};
@@ -402,11 +403,14 @@ fn member_stays_removed_if_the_returning_region_has_created_its_set_as_well() {
 #[test]
 fn increments_made_meanwhile_count_after_a_drain_however_many_cells_they_fill() {
     for hears_first in [false, true] {
-        let regions @ [us, _, asia] = &regions(&[]);
+        let regions @ [us, eu, asia] = &regions(&[]);
         run(asia, "INCRBY {t}n 100", 4);
         settle(&regions.each_ref(), 5);
         remove(regions);
         assert_eq!(run(us, "GETDEL {t}n", 10), ["100"]);
+        settle(&[us, eu], 11);
+        // With room, the drain would wait for the return.
+        [us, eu].iter().for_each(|store| forget_early(store, 13));
         (0..10).for_each(|nth| _ = run(asia, "INCR {t}n", 20 + 100 * nth));
         let ms = add_again(regions, hears_first);
         assert_eq!(everywhere(regions, "GET {t}n", ms), ["10"]);
@@ -500,4 +504,49 @@ fn all_members_of_a_write_arrive_although_the_watermark_of_a_later_primary_has_p
     link.deliver(&[Parcel::of(&FeedItem::Watermark { origin: origin(3, 1), time: at_ms(30).wall })], at_ms(30), || {});
     link.flow(31);
     assert_eq!(members(us, 31), ["a", "b", "c"]);
+}
+
+#[test]
+fn increments_of_the_absence_outlast_a_drain_of_the_earlier_ones() {
+    for (hears_first, add, drain, read) in [false, true].into_iter().flat_map(|first| {
+        [
+            (first, "INCR {t}k", "GETDEL {t}k", "GET {t}k"),
+            (first, "HINCRBY {t}k n 1", "HGETDEL {t}k FIELDS 1 n", "HGET {t}k n"),
+        ]
+    }) {
+        let regions @ [us, eu, asia] = &regions(&[]);
+        run(asia, add, 10);
+        [us, eu].iter().for_each(|to| Link::new(asia, to, 11).flow(11));
+        remove(regions);
+        // The cell that has arrived takes in later ones.
+        (12..212).for_each(|ms| _ = run(asia, add, ms));
+        assert_eq!(run(us, drain, 220), ["1"]);
+        settle(&[us, eu], 230);
+        assert!(run(eu, drain, 240).is_empty());
+        settle(&[us, eu], 250);
+        asia.begin_incarnation(origin(3, 1), at_ms(260).wall, at_ms(260).wall);
+        for store in [us, eu] {
+            store.update_matrix(|matrix| matrix.set_member(region(3), true));
+        }
+        let (from, to) = if hears_first { (eu, asia) } else { (asia, eu) };
+        Link::new(from, to, 270).flow(270);
+        let ms = settle_and_ask(&regions.each_ref(), 280);
+        assert_eq!(everywhere(regions, read, ms), ["200"]);
+    }
+}
+
+#[test]
+fn drain_waits_for_an_absent_region_only_for_a_day_and_while_there_is_room() {
+    for (budget, ms) in [(usize::MAX, 25 * 3_600_000), (1, 100)] {
+        let regions @ [us, eu, asia] = &regions(&[]);
+        run(asia, "INCR {t}k", 10);
+        settle(&regions.each_ref(), 11);
+        remove(regions);
+        run(us, "GETDEL {t}k", 20);
+        settle(&[us, eu], 50);
+        assert_eq!(us.census().tombstones, 1);
+        us.settings().set_tombstone_budget(budget);
+        settle(&[us, eu], ms);
+        assert_eq!((us.census().tombstones, us.lock(us.stripe_of(Slot::of(b"t"))).counters().forgotten_early), (0, 0));
+    }
 }
