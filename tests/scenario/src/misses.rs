@@ -7,7 +7,7 @@
 //! - Forgetting early concerns only keys that have ended at some time.
 //! - What is written after the last fault and shortage is missing nowhere.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use crate::{
     fields,
@@ -95,7 +95,14 @@ impl<'a> Misses<'a> {
 
     /// Returns whether its own region may have evicted a write before it was sent.
     pub fn may_be_unsent(&self, write: &Operation) -> bool {
-        self.history.victims != Victims::Settled
+        // A write settles without a removed region, so all that have it may evict it.
+        let is_only_copy = |(absent, time): &(RegionIndex, Range<Duration>)| {
+            let mut others = self.history.judged.iter().filter(|region| *region != absent);
+            write.region != *absent
+                && write.called < time.end
+                && others.all(|region| self.may_evict(*region, write.key))
+        };
+        (self.history.victims != Victims::Settled || self.history.absence.as_ref().is_some_and(is_only_copy))
             && self.may_evict(write.region, write.key)
             && self.is_at_risk(write.called)
     }
