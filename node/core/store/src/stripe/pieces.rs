@@ -127,14 +127,6 @@ impl Stripe {
             held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted && !is_drained(held)
         };
         let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
-        // A write stays: a key expires here and is forgotten, and its creation is repeated. The entry would pass for an
-        // emptied collection, so a late extension would not fetch its members.
-        let is_forgotten = || {
-            let (head, has_arrived) = (&arrival.content.head, |it| self.knowledge.has_origin_watermark(at.slot, it));
-            sender.seen.is_none()
-                && head.greatest() <= self.floor(at.slot)
-                && head.latest.iter().chain([head.greatest()]).all(has_arrived)
-        };
         // A former primary returns patches that other regions may have folded without them.
         let is_too_late = || {
             arrival.content.shape.is_patched()
@@ -142,7 +134,7 @@ impl Stripe {
                 && !self.awaits_absent_patches()
         };
         record.is_some_and(is_later)
-            || sender.source == Source::Region && found.map_or_else(is_forgotten, is_repeated)
+            || sender.source == Source::Region && found.is_some_and(is_repeated)
             || self.has_flushed(at.slot, key, written)
             || sender.source == Source::Replica && found.is_some() && is_too_late()
     }
@@ -155,7 +147,7 @@ impl Stripe {
             self.begin_string(&mut open, content.shape);
         }
         open.expect_piece();
-        let head = &mut open.collection.head;
+        let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
             // A remainder is older than the write that has named it. Mere changes do not show that it was one.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
@@ -179,9 +171,13 @@ impl Stripe {
                     head.gone = Stamp::ZERO;
                 }
             }
-            if content.head.named <= head.gone && self.may_live_on(arrival) {
-                head.lost = head.lost.max(head.gone.time);
-            }
+        }
+        // An entry without any member says no more than the floor. A repeated piece may have made it.
+        let is_void = found.is_none() || members.view().is_empty() && members.removed() == 0 && !head.is_partial();
+        // A region that may not have the key may have reported it as seen.
+        let is_listed = || found.is_none() && self.prefixes.rule(key).lists(self.origin().region());
+        if is_void && content.head.named <= head.gone && (self.is_extended_late(arrival) || is_listed()) {
+            head.lost = head.lost.max(head.gone.time);
         }
         open
     }
@@ -228,15 +224,16 @@ impl Stripe {
         }
     }
 
-    /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
-    fn may_live_on(&self, &Arrival { at: Address { slot, .. }, key, content, now, .. }: &Arrival<'_>) -> bool {
+    /// Returns whether a piece extends a collection whose creation has arrived before.
+    ///
+    /// A write stays: a region is removed, a key expires here, and the region returns with an extension. The members
+    /// have to be fetched.
+    fn is_extended_late(&self, &Arrival { at: Address { slot, .. }, content, now, .. }: &Arrival<'_>) -> bool {
         let Head { expiry, expiry_stamp, named, .. } = content.head;
-        // It may have expired here while the region that has extended it was removed.
-        let is_extended = named < expiry_stamp
+        named < expiry_stamp
             && !self.knowledge.has_seen(slot, expiry_stamp)
-            && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
-        // A region that may not have the key may have reported it as seen.
-        is_extended && self.knowledge.has_seen(slot, named) || self.prefixes.rule(key).lists(self.origin().region())
+            && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()))
+            && self.knowledge.has_seen(slot, named)
     }
 
     /// Returns the conflict of a piece with all that readers see of its key, or with its delete, if there is one.
