@@ -103,7 +103,7 @@ impl Store {
     }
 
     fn lower_frontier(&self, limit: Time) {
-        self.settings().set_frontier(self.settings().frontier().min(limit));
+        self.settings().lower_frontier(limit);
         self.settings().lower_exchanged(limit);
     }
 }

@@ -54,6 +54,8 @@ pub struct Settings {
     pub(crate) frontier: AtomicU64,
     /// How far the replicas of this node have followed; the frontier does not pass this time.
     frontier_limit: AtomicU64,
+    /// See [`hold_frontier`](Self::hold_frontier).
+    frontier_hold: AtomicU64,
     /// See [`copied_as_of`](Self::copied_as_of); in nanoseconds.
     copied_as_of: AtomicU64,
     /// Whether the speakers have changed since the frontier was last computed.
@@ -126,6 +128,7 @@ impl Default for Settings {
             free_tombstone_bytes: AtomicUsize::new(0),
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
+            frontier_hold: AtomicU64::new(0),
             copied_as_of: AtomicU64::new(u64::MAX),
             has_new_speakers: AtomicBool::new(false),
             confirmed: AtomicU64::new(0),

@@ -55,9 +55,26 @@ impl Settings {
 
     /// Advances the frontier. It never goes back.
     pub(crate) fn advance_frontier(&self, frontier: Time) {
+        if frontier.ntp64() <= self.frontier_hold.load(Relaxed) {
+            return;
+        }
         let limited = frontier.ntp64().min(self.frontier_limit.load(Relaxed));
         self.note_frontier(limited);
         self.frontier.fetch_max(limited, Relaxed);
+    }
+
+    /// Keeps the frontier where it is, until it can pass a time in one step.
+    ///
+    /// Finality: a primary sends a watermark, and then a replica returns an older delete. The reports on that watermark
+    /// say nothing about the delete. If they moved the frontier, it could be forgotten before it is sent.
+    pub(crate) fn hold_frontier(&self, until: Time) {
+        self.frontier_hold.fetch_max(until.ntp64(), Relaxed);
+    }
+
+    /// Lowers the frontier and its hold to `limit` at most, after a clock has been ahead.
+    pub(crate) fn lower_frontier(&self, limit: Time) {
+        self.set_frontier(self.frontier().min(limit));
+        self.frontier_hold.fetch_min(limit.ntp64(), Relaxed);
     }
 
     /// Takes over the frontier of the primary that this node follows. It may go back, since another primary has other

@@ -195,6 +195,9 @@ impl Intake {
         }
         let is_primary = stripe.origin().incarnation() != Incarnation::UNBORN;
         self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
+        if self.source == Source::Replica {
+            stripe.settings.hold_frontier(stripe.knowledge.hlc.last());
+        }
         if !self.deletes.is_empty() {
             self.apply_deletes_of(&mut stripe, items, now)?;
         }

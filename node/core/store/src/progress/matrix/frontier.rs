@@ -9,6 +9,7 @@
 //! - A speaker that never reported, and a slot without a speaker: nothing is known there. A report counts for the
 //!   speakers whose slots it covers.
 //! - A speaker's replica that lacks what the speaker reports: it may be promoted.
+//! - Records that a replica has just returned, until all regions have reported a later watermark.
 //! - A silent origin, as long as regions disagree on it and their rows can be compared, which is the case between
 //!   regions of one node. A row that does not list the origin agrees as far as its base goes. The rows of several
 //!   primaries are about different slots and do not show in which of them the regions agree. There a silent origin does

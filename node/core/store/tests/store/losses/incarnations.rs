@@ -5,7 +5,7 @@ use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Forgotten, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
-use super::{Link, evict, fill, node, read, replica_of, run, send_all, settle, tend};
+use super::{Link, evict, fill, node, read, replica_among, replica_of, run, send_all, settle, tend};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -263,4 +263,24 @@ fn node_that_gets_the_base_before_it_learns_of_a_removal_doubts_nothing_at_the_r
     [false, true].into_iter().for_each(|is_member| us.update_matrix(|matrix| matrix.set_member(region(2), is_member)));
     send_all(&eu, &us, 20);
     assert!(has_key(&us));
+}
+
+#[test]
+fn returned_delete_is_not_forgotten_for_a_report_that_came_before_it() {
+    let (former, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let primary = replica_among(&former, 2);
+    run(&former, "SET {t}key value", 3);
+    [&primary, &eu].into_iter().for_each(|to| Link::new(&former, to, 3).flow(3));
+    run(&former, "DEL {t}key", 4);
+    primary.begin_incarnation(origin(1, 1), at_ms(5).wall, at_ms(5).wall);
+    former.begin_incarnation(Origin::new(region(1), Incarnation::UNBORN), Time::ZERO, Time::ZERO);
+    former.follow(primary.origin(), at_ms(5).wall);
+    let mut links = [Link::new(&primary, &eu, 6), Link::new(&eu, &primary, 6)];
+    tend(&primary, 6);
+    (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(8)));
+    let feed = Feed::of_returned(&former, primary.origin(), primary.seen_table_at_home(at_ms(9)));
+    Link { from: &former, to: &primary, feed, intake: Intake::of_returned(SlotSet::all()), values: 0 }.flow(9);
+    tend(&primary, 10);
+    settle(&[&primary, &eu], 11);
+    assert_eq!([&primary, &eu].map(|store| (has_key(store), store.census().tombstones)), [(false, 0); 2]);
 }
