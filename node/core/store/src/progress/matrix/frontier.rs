@@ -66,7 +66,8 @@ impl Matrix {
                 frontier = Some(frontier.map_or(least, |frontier: Time| frontier.min(least)));
             }
         }
-        let speakers = self.regions.values().flat_map(BTreeMap::values);
+        // Without links, what this node has noted of its own replicas is out of date.
+        let speakers = self.regions.values().flat_map(BTreeMap::values).filter(|_| self.has_peers());
         let sharing = speakers.filter(|speaker| owned.is_none_or(|owned| speaker.slots.meets(owned)));
         sharing.map(|speaker| speaker.replicated).fold(frontier.unwrap_or(Time::ZERO), Time::min)
     }
