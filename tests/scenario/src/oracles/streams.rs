@@ -73,11 +73,13 @@ fn judge_deliveries(history: &History, steps: &[&Step], finding: &mut Finding) {
     let mut deliveries = BTreeMap::<Id, Vec<&Step>>::new();
     for step in steps {
         let What::Take { taken, .. } = &step.what else { continue };
-        for (id, _) in taken {
+        for entry @ (id, _) in taken {
             let others = deliveries.entry(*id).or_default();
             let is_kept = |other: &&Step| {
                 let (first, last) = (other.called.min(step.called), other.returned.max(step.returned));
-                other.region == step.region && !history.may_be_lost(step.region, first, last)
+                // Before their first link, two regions may give one id to different entries.
+                let is_same = matches!(&other.what, What::Take { taken, .. } if taken.contains(entry));
+                is_same && other.region == step.region && !history.may_be_lost(step.region, first, last)
             };
             if others.iter().any(is_kept) {
                 complain(history, step, format!("{id} was delivered twice"), finding);
