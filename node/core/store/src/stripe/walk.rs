@@ -328,7 +328,10 @@ impl Stripe {
         if whole || low < head.whole_under() && !self.settings.is_sabotaged(Sabotage::NoWhole) {
             return Some(Wanted::Whole);
         }
-        let has_news = head.latest.iter().chain(head.lacks.iter()).any(|stamp| self.is_wanted(stamp, false, since));
+        // Finality: a piece has only named the latest write. Without the entry, the consumer would take older ones.
+        let named = Some(head.top).filter(|top| head.is_lacking() && !head.latest.covers(*top));
+        let mut writes = head.latest.iter().chain(head.lacks.iter()).chain(named);
+        let has_news = writes.any(|stamp| self.is_wanted(stamp, false, since));
         has_news.then(|| Wanted::News(since.clone()))
     }
 
