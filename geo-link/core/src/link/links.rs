@@ -314,7 +314,7 @@ impl<E> Links<E> {
         let (mut row, as_of) =
             (SeenRow::new(store.seen_minima(now), owned.as_deref()), store.settings().copied_as_of());
         row.replicated = self.replicated.note((now.monotonic, &row.seen), as_of, store.matrix().live_origins());
-        // This node must not forget more either: after a failover it returns its floors to one of those replicas.
+        // The frontier of this node waits for its replicas too. After a failover, its floors would cause doubt there.
         store.update_matrix(|matrix| matrix.report_replicated(store.origin(), row.replicated));
         self.row = Some((now.next_tick(self.heartbeat), owned, row.clone()));
         row

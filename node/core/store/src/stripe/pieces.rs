@@ -224,7 +224,7 @@ impl Stripe {
         }
     }
 
-    /// Returns whether a piece extends a collection whose creation has arrived before.
+    /// Returns whether a piece has a new expiry for a collection that has been here before.
     ///
     /// A write stays: a region is removed, a key expires here, and the region returns with an extension. The members
     /// have to be fetched.
