@@ -60,9 +60,9 @@ impl Lane {
             let Some((slot, key)) = self.asked.keys.pop_first() else { break };
             self.asked.bytes -= Asked::bytes_of(&key);
             let is_held = |entry: &Entry<'_>| entry.is_record_of(&key) && !entry.is_partial();
-            if let Some(entry) =
-                stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot))
-            {
+            let held = stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot));
+            // A string may have gone with an earlier answer. A collection has to follow this node's `seen`.
+            if let Some(entry) = held.filter(|held| sent.insert(held.key()) || held.is_collection()) {
                 // A write stays: after this node's `seen`, a remainder would cause doubt without its slot's traces.
                 for counter in counters_beside(stripe, context, slot, entry).filter(|it| sent.insert(it.key())) {
                     bytes += context.emit_record(stripe, slot, counter, News::ALL, emit);
@@ -72,7 +72,7 @@ impl Lane {
                     bytes += context.emit_seen(stripe, slot, emit);
                 }
                 bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
-                for later in written_since(stripe, context, slot, entry) {
+                for later in written_since(stripe, context, slot, entry).filter(|it| sent.insert(it.key())) {
                     bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
                     looks += 1;
                 }

@@ -73,6 +73,20 @@ fn answer_with_an_increment_of_a_third_region_brings_the_rest_of_its_change() {
 }
 
 #[test]
+fn answers_bring_each_string_of_a_slot_once() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    let mut link = Link::new(&eu, &us, 4);
+    link.flow(4);
+    let keys = (10..50).map(|number| format!("{{t}}{number}"));
+    (10..).zip(keys.clone()).for_each(|(ms, key)| _ = run(&asia, &format!("SET {key} v"), ms));
+    Link::new(&asia, &eu, 60).flow(60);
+    link.feed.send_again(keys.map(|key| key.into_bytes().into()));
+    link.flow(61);
+    assert_eq!((link.values, us.census().values), (40, 40));
+}
+
+#[test]
 fn region_takes_over_no_traces_of_writes_that_it_has_seen() {
     let [large, small, far] = [1, 2, 3].map(|id| node(id, 3, 100));
     settle(&[&large, &small, &far], 0);
