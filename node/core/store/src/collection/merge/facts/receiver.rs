@@ -54,15 +54,17 @@ impl Facts<'_> {
     /// Returns whether a write stems from an incarnation that is no longer listed, and a later watermark of its region
     /// has arrived. Usually the base covers such a write, but it is withdrawn while a region joins.
     ///
-    /// The source's list counts for its own region. The receiver's counts for what a joining region has of others.
+    /// The source's list counts for its own region, and the receiver's for the others.
+    ///
+    /// A write stays: a region returns, this node restarts from a snapshot without the base, and the region sends a
+    /// member that has ended here. If that passed for news, all older members would be in doubt.
     fn is_of_forgotten_incarnation(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let (&Self { here, slot, .. }, Some(source)) = (self, self.sender.region) else { return false };
         let is_unlisted = if source == origin.region() {
             self.sender.seen.is_some_and(|seen| seen.at(origin) == Time::ZERO)
         } else {
-            let is_joining = here.seen().least_of_regions(slot, bit(source)) == Time::ZERO;
             let is_settled = stamp <= self.gone && !here.has_forgotten_early(slot);
-            is_joining && is_settled && here.seen().at(slot, origin) == Time::ZERO && here.has_had(slot, stamp)
+            is_settled && here.seen().at(slot, origin) == Time::ZERO && here.has_had(slot, stamp)
         };
         is_unlisted && time <= here.seen().least_of_regions(slot, bit(origin.region()))
     }
