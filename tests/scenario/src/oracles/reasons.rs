@@ -54,8 +54,11 @@ impl<'a, 'o> Bystander<'a, 'o> {
             // The region can tell that only as exactly as the clocks agree.
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
-            // Such a successor cannot know which keys were deleted, so any of its fills may be an old row.
-            || key.is_filled() && history.skips_replicas && history.may_be_lost(region, self.write.called, at)
+                        // Such a successor cannot know which keys have ended. No other region vouches for those with a limited reach.
+                        || !key.is_everywhere()
+                && key.prefix != Prefix::Nothing
+                && history.skips_replicas
+                && history.may_be_lost(region, self.write.called, at)
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
