@@ -4,7 +4,9 @@ use clock::Incarnation;
 use node_protocol::slot::Slot;
 use node_store::{EvictionPolicy, FeedItem, Store};
 
-use super::{Link, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask, tend};
+use super::{
+    Link, evict, forget_early, members, node, replica_among, replica_of, run, send_all, settle, settle_and_ask, tend,
+};
 use crate::support::{at_ms, origin, parcel::Parcel, region};
 
 /// Returns three regions that all have what these commands have written.
@@ -532,6 +534,30 @@ fn increments_of_the_absence_outlast_a_drain_of_the_earlier_ones() {
         Link::new(from, to, 270).flow(270);
         let ms = settle_and_ask(&regions.each_ref(), 280);
         assert_eq!(everywhere(regions, read, ms), ["200"]);
+    }
+}
+
+#[test]
+fn drain_waits_for_an_absent_region_at_a_successor_too() {
+    for is_copied_late in [false, true] {
+        let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+        let successor = replica_among(&us, 2);
+        run(&eu, "INCR {t}k", 10);
+        settle(&[&us, &eu], 11);
+        [&us, &successor].iter().for_each(|store| store.update_matrix(|matrix| matrix.set_member(region(2), false)));
+        (12..212).for_each(|ms| _ = run(&eu, "INCR {t}k", ms));
+        assert_eq!(run(&us, "GETDEL {t}k", 220), ["1"]);
+        if is_copied_late {
+            tend(&us, 230);
+        }
+        Link::new(&us, &successor, 231).flow(231);
+        successor.begin_incarnation(origin(1, 1), at_ms(240).wall, at_ms(240).wall);
+        [250, 251].into_iter().for_each(|ms| tend(&successor, ms));
+        assert!(successor.settings().frontier() > at_ms(240).wall);
+        eu.begin_incarnation(origin(2, 1), at_ms(260).wall, at_ms(260).wall);
+        successor.update_matrix(|matrix| matrix.set_member(region(2), true));
+        let ms = settle_and_ask(&[&successor, &eu], 280);
+        assert_eq!([&successor, &eu].map(|store| run(store, "GET {t}k", ms)), [["200"], ["200"]]);
     }
 }
 
