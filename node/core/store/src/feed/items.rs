@@ -160,7 +160,7 @@ impl Context<'_> {
     /// the one before it.
     pub(super) fn has_lost_fill(&self, stripe: &Stripe, at: Address, stamp: Stamp) -> bool {
         self.copies_fills()
-            && stamp.time <= stripe.table(at.slot).fills_dropped
+            && stamp.time <= stripe.table(at.slot).differs_until
             && stripe.fills.tokens.announced(at, stamp, self.now.wall).is_none()
             && !stripe.entries_at(at).any(|entry| entry.is_fill() && entry.stamp() == stamp)
     }

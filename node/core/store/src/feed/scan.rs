@@ -242,7 +242,7 @@ impl Scan {
     /// here whole (`is_reset`).
     fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
         let table = stripe.table(self.slot);
-        let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
+        let may_differ = context.copies_fills() && self.low < table.differs_until;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
         // Watermarks also rise without writes: the last one of a former primary may arrive under much later floors.
         let has_written = |&&(origin, low): &&(Origin, Time)| {
@@ -251,7 +251,7 @@ impl Scan {
         let is_under_floor = |low: Time| low < table.floor.time;
         let lacks_forgotten = is_under_floor(self.low)
             && (self.lows.is_empty() || self.lows.iter().filter(has_written).any(|(_, low)| is_under_floor(*low)));
-        (is_reset || lacks_forgotten || lacks_fills || is_resent) && !stripe.settings.is_sabotaged(Sabotage::NoReset)
+        (is_reset || lacks_forgotten || may_differ || is_resent) && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
     /// Emits the traces of the slot if they are news, and take no more than `bytes_max`.

@@ -44,8 +44,7 @@ pub(crate) enum Subject {
     Flush,
     /// The keys at this address have a value again that had been dropped here. The item has a stamp of its own.
     Regained(Address),
-    /// This slot was received whole: its floor is the item's stamp, and everything at or under it that was not sent was
-    /// dropped.
+    /// This slot has changed in a way that only a whole scan shows.
     Reset(Slot),
 }
 
@@ -85,8 +84,8 @@ impl Item {
         Self { time: stamp.time, origin: stamp.origin, slot: slot.number() | REGAINED, hash }
     }
 
-    pub(crate) const fn reset(slot: Slot, floor: Stamp) -> Self {
-        Self { time: floor.time, origin: floor.origin, slot: slot.number() | RESET, hash: KeyHash::ZERO }
+    pub(crate) const fn reset(slot: Slot, stamp: Stamp) -> Self {
+        Self { time: stamp.time, origin: stamp.origin, slot: slot.number() | RESET, hash: KeyHash::ZERO }
     }
 
     pub(crate) const fn stamp(&self) -> Stamp {

@@ -58,8 +58,9 @@ pub(crate) struct SlotTable {
     pub(crate) flushed: Time,
     /// The greatest stamp that was ever forgotten.
     pub(crate) floor: Stamp,
-    /// The time of the latest fill that is gone here without a record in its place.
-    pub(crate) fills_dropped: Time,
+    /// A mirror that has not seen this time gets the slot whole. It may have missed a change that no record stands for,
+    /// such as a dropped fill.
+    pub(crate) differs_until: Time,
     /// How many of the entries are values.
     pub(crate) values: u32,
     /// How many of these are in other databases than the first.
@@ -81,7 +82,7 @@ impl SlotTable {
             floor: Stamp::ZERO,
             newest: Time::ZERO,
             flushed: Time::ZERO,
-            fills_dropped: Time::ZERO,
+            differs_until: Time::ZERO,
             has_early_drops: false,
         }
     }

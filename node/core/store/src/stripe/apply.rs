@@ -252,12 +252,6 @@ impl Stripe {
         }
     }
 
-    /// Makes the consumers that follow this node in everything copy a slot whole.
-    pub(super) fn log_reset(&mut self, slot: Slot) {
-        self.append(Item::reset(slot, self.floor(slot)));
-        self.publish();
-    }
-
     /// Removes the entries that meet a condition. Returns whether there were any.
     pub(crate) fn drop_where(&mut self, slot: Slot, condition: impl Fn(Entry<'_>) -> bool) -> bool {
         let doomed = self.handles_where(slot, condition);

@@ -211,8 +211,8 @@ impl Stripe {
 
     /// Records that other nodes of the region may hold fills up to this time that are gone here.
     pub(super) fn note_fills_dropped(&mut self, slot: Slot, time: Time) {
-        let table = self.table_mut(slot);
-        (table.fills_dropped, table.has_early_drops) = (table.fills_dropped.max(time), true);
+        self.raise_differs_until(slot, time);
+        self.table_mut(slot).has_early_drops = true;
     }
 
     /// Drops all fills of a slot and voids its tokens. Returns whether there were fills.
@@ -227,7 +227,7 @@ impl Stripe {
         if self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return;
         }
-        if self.drop_fills(slot) || self.table(slot).fills_dropped > Time::ZERO {
+        if self.drop_fills(slot) || self.table(slot).differs_until > Time::ZERO {
             self.log_reset(slot);
         }
     }

@@ -13,7 +13,7 @@ use super::{Stripe, Whole, WholeEnd, arrival::Arrival, merged::Before};
 use crate::{
     collection::{Content, Head, Staged},
     knowledge::Sender,
-    memory::{Entry, Handle, HeapFull, Item},
+    memory::{Entry, Handle, HeapFull},
     records::{Address, Kind, Outcome, Record, State},
 };
 
@@ -109,7 +109,7 @@ impl Stripe {
             has_changed |= self.inherit_floor(slot, floor);
         }
         if has_changed {
-            self.append(Item::reset(slot, floor));
+            self.log_reset(slot);
         }
     }
 

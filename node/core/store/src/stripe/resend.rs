@@ -54,21 +54,37 @@ impl Stripe {
             self.resends.note_differing(at.slot);
         } else {
             let stamp = self.log_again(at, now);
-            // A replica that misses the item gets the slot whole. This must not count as an early drop: the next
-            // refused record would reset the slot, and relays could pass it around without end.
-            let table = self.table_mut(at.slot);
-            table.fills_dropped = table.fills_dropped.max(stamp.time);
+            self.raise_differs_until(at.slot, stamp.time);
         }
+    }
+
+    /// Makes the consumers that follow this node in everything copy a slot whole.
+    ///
+    /// The log may drop the items before a consumer has read them. Their stamps then show who has missed them: the floor
+    /// does for the consumer of a relay, and a new stamp for a mirror.
+    ///
+    /// Finality: a primary drops a fill, and the log overtakes its replica. Without the new stamp, the replica would
+    /// keep the old row.
+    pub(super) fn log_reset(&mut self, slot: Slot) {
+        self.append(Item::reset(slot, self.floor(slot)));
+        if self.origin().incarnation() != Incarnation::UNBORN {
+            let stamp = self.knowledge.hlc.issue(Time::ZERO, Time::ZERO);
+            self.log_change(slot, Item::reset(slot, stamp));
+            self.raise_differs_until(slot, stamp.time);
+        }
+        self.publish();
+    }
+
+    /// Notes that a mirror which has not seen this time needs a slot whole.
+    pub(super) fn raise_differs_until(&mut self, slot: Slot, time: Time) {
+        let table = self.table_mut(slot);
+        table.differs_until = table.differs_until.max(time);
     }
 
     /// Passes on what this node has regained as a replica, now that it is a primary. The other nodes of its shard may
     /// not have got it.
     pub(super) fn pass_on_regained(&mut self) {
-        for slot in mem::take(&mut self.resends.regained).iter() {
-            let unseen = self.knowledge.hlc.issue(Time::ZERO, Time::ZERO);
-            self.note_fills_dropped(slot, unseen.time);
-            self.log_reset(slot);
-        }
+        mem::take(&mut self.resends.regained).iter().for_each(|slot| self.log_reset(slot));
     }
 
     /// Sends the slot of a record whole to the other regions.

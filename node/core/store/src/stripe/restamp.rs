@@ -98,7 +98,7 @@ impl Stripe {
         self.fills.tokens = Default::default();
         for slot in self.slots_ahead(horizon) {
             self.drop_fills(slot);
-            self.table_mut(slot).fills_dropped = Time::ZERO;
+            self.table_mut(slot).differs_until = Time::ZERO;
         }
     }
 

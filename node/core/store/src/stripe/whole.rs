@@ -24,7 +24,7 @@ use node_protocol::slot::Slot;
 use super::Stripe;
 use crate::{
     knowledge::Source,
-    memory::{Entry, Handle, Item},
+    memory::{Entry, Handle},
     progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
     records::{Address, Kind, Part, Reach, Sabotage, regions_of},
 };
@@ -187,7 +187,7 @@ impl Stripe {
         }
         if has_changed {
             // A consumer that follows this node in everything must drop those records as well.
-            self.append(Item::reset(slot, floor));
+            self.log_reset(slot);
         }
     }
 

@@ -3,7 +3,11 @@
 use node_store::{Feed, Scope, Store};
 
 use super::{Link, members, node, replica_among, run, settle, tend};
-use crate::support::{at_ms, origin};
+use crate::support::{
+    at_ms,
+    nodes::{fill, read},
+    origin,
+};
 
 /// Returns the primary of the first of two regions, its replica, and the other region.
 fn nodes() -> [Store; 3] {
@@ -91,4 +95,25 @@ fn write_stays_later_than_a_delete_that_waits_for_a_replacement_in_another_slot(
     run(primary, "SET {u}next later", 3);
     feed.flow(4);
     assert_eq!([run(replica, "GET {u}next", 4), run(replica, "SCARD {t}k", 4)], [["later"], [":30000"]]);
+}
+
+#[test]
+fn replica_drops_a_fill_although_the_log_has_overtaken_it() {
+    for reconnects in [false, true] {
+        let [primary, eu] = [1, 2].map(|id| node(id, 2, 8));
+        let replica = replica_among(&primary, 2);
+        run(&eu, "SET {t}k loser", 5);
+        run(&primary, "DEL {t}k", 10);
+        fill(&primary, b"{t}k", 5_000);
+        let mut link = Link::new(&primary, &replica, 5_001);
+        link.flow(5_001);
+        assert!(read(&replica, b"{t}k", 5_001).is_some());
+        Link::new(&eu, &primary, 5_002).flow(5_002);
+        (0..100).for_each(|key| _ = run(&primary, &format!("SET {key} v"), 5_003));
+        if reconnects {
+            link = Link::new(&primary, &replica, 5_004);
+        }
+        link.flow(5_004);
+        assert_eq!([&primary, &replica].map(|store| read(store, b"{t}k", 5_004)), [None, None]);
+    }
 }
