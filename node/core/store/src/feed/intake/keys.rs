@@ -253,9 +253,8 @@ impl Intake {
             // Any other value was evicted here, and would only take the place of another.
             let is_listed = stripe.prefixes.rule(record.key).lists(stripe.origin().region());
             // The incarnation was forgotten here before a replica there returned its last records.
-            let base = stripe.seen().of(slot).base();
-            let is_untold = |to| to > base || to < record.stamp.time;
-            let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
+            let is_late =
+                record.stamp.time <= stripe.seen().of(slot).base() && seen.listed(record.stamp.origin).is_some();
             // The record was forgotten here, and a newcomer's older value has taken its place.
             let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
             let is_wanted = is_news
