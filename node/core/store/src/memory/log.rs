@@ -42,7 +42,7 @@ pub(crate) enum Subject {
     Fill(Address),
     /// Slots of the stripe were flushed. The item only wakes the readers: the slots keep the stamps of their flushes.
     Flush,
-    /// The keys at this address have a value again that had been dropped here. The item has a stamp of its own.
+    /// The keys at this address have a value again that had been dropped here. The item has a new stamp of this node.
     Regained(Address),
     /// This slot has changed in a way that only a whole scan shows.
     Reset(Slot),

@@ -15,7 +15,7 @@ use crate::{
     memory::{End, Entry, Handle, HeapFull, Item, entry},
     progress::{Seen, Trace},
     records::{
-        Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge, merge_part,
+        Address, Change, Clash, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge, merge_part,
         merge_where_partial,
     },
 };
@@ -166,13 +166,10 @@ impl Stripe {
         match (merged, found) {
             (PartOutcome::Joins, Some(handle)) => {
                 let Change::Expiry(expiry) = part.change;
-                let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|at| at.has_passed(now.unix_ms()));
                 let held = Entry::at(&self.heap, handle);
-                let revives = held.kind() == Kind::Value && has_passed(held.expiry()) && !has_passed(expiry);
-                let is_kept = held.kind() == Kind::Value && held.expiry().is_some() && self.protects(expiry);
+                let is_renewed = held.kind() == Kind::Value && self.is_renewed(held.expiry(), expiry, now);
                 self.set_end(at, handle, End { expiry, stamp: part.stamp })?;
-                if revives || is_kept {
-                    // A replica may have dropped the value meanwhile, and cannot ask for it.
+                if is_renewed {
                     self.note_regained(at, now);
                 }
                 Ok(Outcome::Applied)

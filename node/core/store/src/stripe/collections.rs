@@ -9,7 +9,7 @@ use std::mem;
 use clock::{Stamp, Time};
 use node_protocol::{database::Database, slot::Slot};
 
-use super::{Stripe, shelf::Account};
+use super::{Stripe, merged::Before, shelf::Account};
 use crate::{
     collection::{Collection, Edit, Expiries, Head, Shape, Sharing, Stored, View},
     eviction::access,
@@ -91,6 +91,8 @@ impl Stripe {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
+        let former = open.collection.head.expiry;
+        let unserved = (!is_served && open.found.is_some()).then(|| Before::of(&open.collection.head, true, false));
         let times = (stamp, now, self.settled_for(at.slot, shape));
         let sharing = self.sharing(key);
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
@@ -119,7 +121,15 @@ impl Stripe {
             edit.clear();
         }
         let has_written = edit.finish();
-        self.close_for_client(at, key, open, has_written.then_some(stamp), now).map(|()| result)
+        let may_mirrors_lack = match unserved {
+            Some(before) => self.may_be_forgotten(&open.collection, &before),
+            None => is_served && self.is_renewed(former, open.collection.head.expiry, now),
+        };
+        self.close_for_client(at, key, open, has_written.then_some(stamp), now)?;
+        if has_written && may_mirrors_lack {
+            self.log_regained(at, stamp);
+        }
+        Ok(result)
     }
 
     /// Returns the collection for a client's write, the stamp of the write, and whether readers see its members.

@@ -124,20 +124,20 @@ impl Stripe {
         now: Time,
     ) -> bool {
         let head = &collection.head;
-        let is_kept_longer = || {
-            has_passed(before.expiry, now) && !has_passed(head.expiry, now)
-                || before.expiry.is_some() && self.protects(head.expiry)
-        };
-        // Each node forgets a collection without members in its own time. Mere changes cannot show that they are all.
-        let may_be_forgotten = || {
-            let is_scarce = || 2 * self.settings.tombstone_bytes() > self.settings.tombstone_bytes_max();
-            before.born > head.cleared
-                && before.born == head.born
-                && (before.greatest.time <= self.settings.frontier()
-                    || is_scarce() && !collection.is_large() && !collection.members.view().is_empty())
-        };
-        let is_revived = || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || may_be_forgotten());
-        before.was_lacking && !head.is_lacking() || if before.was_value { is_kept_longer() } else { is_revived() }
+        let is_revived =
+            || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || self.may_be_forgotten(collection, before));
+        before.was_lacking && !head.is_lacking()
+            || if before.was_value { self.is_renewed(before.expiry, head.expiry, now) } else { is_revived() }
+    }
+
+    /// Returns whether a mirror may have forgotten a collection that readers did not see `before` a change. Each node
+    /// does so in its own time, and mere changes cannot show that they are all.
+    pub(super) fn may_be_forgotten(&self, collection: &Collection, before: &Before) -> bool {
+        let is_scarce = || 2 * self.settings.tombstone_bytes() > self.settings.tombstone_bytes_max();
+        before.born > collection.head.cleared
+            && before.born == collection.head.born
+            && (before.greatest.time <= self.settings.frontier()
+                || is_scarce() && !collection.is_large() && !collection.members.view().is_empty())
     }
 
     /// Stamps what other regions have to get for agreement, although no client has written it.

@@ -10,7 +10,10 @@ use clock::{Incarnation, Stamp, Time};
 use node_protocol::slot::{Slot, SlotSet};
 
 use super::Stripe;
-use crate::{memory::Item, records::Address};
+use crate::{
+    memory::Item,
+    records::{Address, Expiry},
+};
 
 /// What a stripe has to send again.
 #[derive(Debug, Default)]
@@ -48,14 +51,32 @@ impl Resends {
 }
 
 impl Stripe {
+    /// Returns whether a new expiry keeps a value that a mirror may have dropped under the `former` one. A mirror cannot
+    /// ask for it.
+    ///
+    /// A write stays: a primary's stamps are ahead of its wall clock, and its replica sees them pass an expiry. A client
+    /// then extends the key, which the primary still serves.
+    #[inline]
+    pub(super) fn is_renewed(&self, former: Option<Expiry>, expiry: Option<Expiry>, now: Time) -> bool {
+        let has_passed = |expiry: Option<Expiry>, time: Time| expiry.is_some_and(|it| it.has_passed(time.unix_ms()));
+        let is_late = || has_passed(former, now.max(self.knowledge.hlc.last())) && !has_passed(expiry, now);
+        former.is_some() && former != expiry && (is_late() || self.protects(expiry))
+    }
+
     /// Passes a record on to the nodes that copy this one.
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
         if self.origin().incarnation() == Incarnation::UNBORN {
             self.resends.note_differing(at.slot);
         } else {
-            let stamp = self.log_again(at, now);
-            self.raise_differs_until(at.slot, stamp.time);
+            let stamp = self.knowledge.hlc.issue(now, Time::ZERO);
+            self.log_regained(at, stamp);
         }
+    }
+
+    /// As [`note_regained`](Self::note_regained), under a stamp that this primary has just issued.
+    pub(super) fn log_regained(&mut self, at: Address, stamp: Stamp) {
+        self.log_change(at.slot, Item::regained(at, stamp));
+        self.raise_differs_until(at.slot, stamp.time);
     }
 
     /// Makes the consumers that follow this node in everything copy a slot whole.
@@ -89,14 +110,8 @@ impl Stripe {
 
     /// Sends the slot of a record whole to the other regions.
     pub(crate) fn resend(&mut self, at: Address, now: Time) {
-        let stamp = self.log_again(at, now);
-        self.resends.add(at.slot, stamp.time);
-    }
-
-    /// Names a key in the log under a new stamp, which no consumer has seen.
-    fn log_again(&mut self, at: Address, now: Time) -> Stamp {
         let stamp = self.knowledge.hlc.issue(now, Time::ZERO);
         self.log_change(at.slot, Item::regained(at, stamp));
-        stamp
+        self.resends.add(at.slot, stamp.time);
     }
 }

@@ -189,9 +189,6 @@ impl Stripe {
         let Some(handle) = found else { return Ok(false) };
         if let Some(shape) = shape_of(Entry::at(&self.heap, handle)) {
             let changed = self.edit(at, key, (shape, false), now, |edit| edit.set_expiry(expiry));
-            if self.protects(expiry) {
-                self.note_regained(at, now);
-            }
             return if changed == Err(EditError::HeapFull) { Err(HeapFull) } else { Ok(true) };
         }
         if self.touch(handle, now).is_fill() {
@@ -201,9 +198,8 @@ impl Stripe {
         let (newest, former) = (held.newest(), held.expiry());
         let stamp = self.issue(at.slot, newest, now);
         self.set_end(at, handle, End { expiry, stamp })?;
-        if former.is_some_and(|former| former.has_passed(stamp.time.unix_ms()) || self.protects(expiry)) {
-            // A replica may have dropped the value: before the wall clock has gone back, or for lack of room.
-            self.note_regained(at, now);
+        if self.is_renewed(former, expiry, now) {
+            self.log_regained(at, stamp);
         }
         self.counters.writes += 1;
         Ok(true)

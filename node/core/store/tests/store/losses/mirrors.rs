@@ -117,3 +117,19 @@ fn replica_drops_a_fill_although_the_log_has_overtaken_it() {
         assert_eq!([&primary, &replica].map(|store| read(store, b"{t}k", 5_004)), [None, None]);
     }
 }
+
+#[test]
+fn replica_gets_back_the_members_that_have_expired_only_by_the_stamps_of_its_primary() {
+    let [primary, replica, other] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    ["SADD {t}k a", "PEXPIRE {t}k 10"].iter().for_each(|line| _ = run(primary, line, 1));
+    Link::new(other, primary, 30).flow(30);
+    feed.flow(30);
+    // The wall clock of the primary is behind.
+    run(primary, "SADD {t}k b", 5);
+    feed.flow(30);
+    tend(replica, 30);
+    assert_eq!(run(primary, "PEXPIRE {t}k 1000", 6), [":1"]);
+    feed.flow(30);
+    assert_eq!(members(replica, 30), ["a", "b"]);
+}
