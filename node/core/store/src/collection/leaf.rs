@@ -48,6 +48,12 @@ pub(crate) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
+    /// Returns whether two states of a member are equal.
+    #[inline]
+    pub(super) fn is_same(&self, other: &Member<'_>) -> bool {
+        (self.stamp, self.value, self.tally) == (other.stamp, other.value, other.tally)
+    }
+
     /// Returns a member without increments.
     #[inline]
     pub(super) fn plain(name: impl Into<Name<'a>>, value: Option<&'a [u8]>, stamp: Stamp) -> Self {

@@ -84,7 +84,7 @@ impl Collection {
         for sent in piece.leaf.members().filter(|sent| !has_ended(sent)) {
             merged.shows_use |= sent.value.is_some();
             let (held, found) = members.find(&sent.name);
-            if held.is_none_or(|held| (held.stamp, held.value, held.tally) != (sent.stamp, sent.value, sent.tally)) {
+            if held.is_none_or(|held| !held.is_same(&sent)) {
                 merged.note_replaced(held, sent);
                 members.set_over(sent, found);
             }

@@ -153,7 +153,10 @@ impl Collection {
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
-        let has_older = || piece.leaf.members().any(|member| member.oldest().time <= head.dropped);
+        let is_held = |sent: &Member<'_>| {
+            self.members.view().member(&sent.name).is_some_and(|held| held.is_same(sent)) && piece.is_all()
+        };
+        let has_older = || piece.leaf.members().any(|it| it.oldest().time <= head.dropped && !is_held(&it));
         let has_more = head.is_lacking()
             || piece.head.dropped < head.dropped
             || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();

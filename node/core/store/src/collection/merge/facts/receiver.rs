@@ -69,12 +69,12 @@ impl Facts<'_> {
         is_unlisted && time <= here.seen().least_of_regions(slot, bit(origin.region()))
     }
 
-    /// Returns whether a write of either end's region comes in a scan that a later watermark of the source has
-    /// overtaken. It has arrived before, even if it is one of the last writes of a failed primary, which no watermark
-    /// names.
+    /// Returns whether a write of either end's region comes in a scan or a whole copy that a later watermark of the
+    /// source has overtaken. It has arrived before, even if it is one of the last writes of a failed primary, which no
+    /// watermark names.
     fn is_repeated(&self, Stamp { time, origin }: Stamp) -> bool {
         let is_of_ends = |source| [source, self.here.origin().region()].contains(&origin.region());
-        self.sender.is_scanning
+        (self.sender.is_scanning || self.content.is_whole())
             && self.sender.region.is_some_and(is_of_ends)
             && self.overtaken().is_some_and(|sent| time <= sent)
     }
