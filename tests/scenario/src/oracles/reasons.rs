@@ -54,7 +54,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
             // The region can tell that only as exactly as the clocks agree.
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
-                        // Such a successor cannot know which keys have ended. No other region vouches for those with a limited reach.
+            // Such a successor cannot know which keys have ended, and no region vouches for one with a limited reach.
                         || !key.is_everywhere()
                 && key.prefix != Prefix::Nothing
                 && history.skips_replicas

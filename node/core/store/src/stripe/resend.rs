@@ -51,11 +51,11 @@ impl Resends {
 }
 
 impl Stripe {
-    /// Returns whether a new expiry keeps a value that a mirror may have dropped under the `former` one. A mirror cannot
-    /// ask for it.
+    /// Returns whether a new expiry keeps a value that a mirror may have dropped under the `former` one. A mirror
+    /// cannot ask for it.
     ///
-    /// A write stays: a primary's stamps are ahead of its wall clock, and its replica sees them pass an expiry. A client
-    /// then extends the key, which the primary still serves.
+    /// A write stays: a primary's stamps are ahead of its wall clock, and its replica sees them pass an expiry. A
+    /// client then extends the key, which the primary still serves.
     #[inline]
     pub(super) fn is_renewed(&self, former: Option<Expiry>, expiry: Option<Expiry>, now: Time) -> bool {
         let has_passed = |expiry: Option<Expiry>, time: Time| expiry.is_some_and(|it| it.has_passed(time.unix_ms()));
@@ -81,8 +81,8 @@ impl Stripe {
 
     /// Makes the consumers that follow this node in everything copy a slot whole.
     ///
-    /// The log may drop the items before a consumer has read them. Their stamps then show who has missed them: the floor
-    /// does for the consumer of a relay, and a new stamp for a mirror.
+    /// The log may drop the items before a consumer has read them. Their stamps then show who has missed them: the
+    /// floor does for the consumer of a relay, and a new stamp for a mirror.
     ///
     /// Finality: a primary drops a fill, and the log overtakes its replica. Without the new stamp, the replica would
     /// keep the old row.
