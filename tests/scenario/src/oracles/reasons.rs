@@ -55,7 +55,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
             // Such a successor cannot know which keys have ended, and no region vouches for one with a limited reach.
-                        || !key.is_everywhere()
+            || !key.is_everywhere()
                 && key.prefix != Prefix::Nothing
                 && history.skips_replicas
                 && history.may_be_lost(region, self.write.called, at)
