@@ -89,6 +89,11 @@ impl Context<'_> {
             && (self.is_in_scope(origin) || region == self.consumer.region() || self.matrix.has_left(region))
     }
 
+    /// Returns whether the consumer copies this node within its region.
+    pub(super) fn feeds_mirror(&self) -> bool {
+        self.scope == Scope::Everything && self.other_region().is_none()
+    }
+
     /// Returns whether the feed reports how far others were seen. Such a feed must also report what this node has
     /// dropped because others had dropped it.
     pub(super) fn reports_others(&self) -> bool {

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, mem};
 use clock::{Stamp, Time};
 use node_protocol::slot::{Slot, SlotSet};
 
-use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
+use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
 use crate::{
     collection::{Cut, Head, Piece, Place, Stored, Wanted},
     limits::{CREATION_REMOVALS_MAX, PIECE_MEMBERS, RETOLD_TRACE_BYTES_MAX, STALLED_AFTER},
@@ -183,7 +183,7 @@ impl Context<'_> {
     /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
     /// the collection, and cannot ask for it.
     pub(super) fn may_have_expired(&self, stored: Stored<'_>, is_news: impl Fn(Stamp) -> bool) -> bool {
-        self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_since())
+        self.feeds_mirror() && is_news(stored.head().expiry_since())
     }
 
     /// Returns whether a consumer that has seen `since` has nothing of other regions. It takes over what was seen here,

@@ -16,7 +16,7 @@ use clock::Time;
 use node_protocol::slot::SlotRange;
 
 use super::{
-    Feed, FeedItem, Scope,
+    Feed, FeedItem,
     lane::{Claims, Lane},
     walk::{Pass, Walk, Walked},
 };
@@ -124,7 +124,7 @@ impl Spread<'_> {
             });
             section.scans = section.claims.len();
             let is_sent = section.claims.is_empty() && lane.is_drained(&stripe);
-            if is_sent && context.scope == Scope::Everything {
+            if is_sent && context.feeds_mirror() {
                 lane.queue_unreported(&stripe, told, seen, &mut section.claims);
             }
             if pass.needs_rounds {

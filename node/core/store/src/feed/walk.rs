@@ -172,7 +172,7 @@ impl Feed {
                 self.seen.join(slot, &seen);
                 self.slots_scanned += 1;
             }
-            if self.scope == Scope::Everything && lane.is_drained(stripe) {
+            if context.feeds_mirror() && lane.is_drained(stripe) {
                 lane.queue_unreported(stripe, &self.told, &self.seen, &mut claims);
                 claims.drain(..).for_each(|(slot, seen)| self.seen.join(slot, &seen));
             }
