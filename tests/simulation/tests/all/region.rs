@@ -163,7 +163,7 @@ shows! {
     giving_slots_before_the_target_has_caught_up_is_detected: GivesTooSoon ReplicasAway 536,
     reading_held_slots_is_detected: ReadsHeldSlots Calm 31,
     answering_as_a_replica_is_detected: ReplicaAnswers Calm 1,
-    transferring_slots_without_holding_them_is_detected: ServesUntilGiven Calm 269,
+    transferring_slots_without_holding_them_is_detected: ServesUntilGiven Calm 356,
     serving_slots_after_giving_them_is_detected: ServesWhatItGave Calm 3,
     serving_slots_before_taking_them_is_detected: TargetServesEarly Calm 1,
     serving_slots_in_doubt_is_detected: ServesInDoubt ReplicasAway 1,

@@ -148,7 +148,7 @@ fn bystanders_detects_doubt_of_a_whole_slot() {
 #[test]
 fn streams_detects_a_write_that_ends_what_was_evicted() {
     // These worlds are calm, have streams, and evict only what all regions have.
-    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 2);
+    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 11);
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn regions_keep_their_promises_with_homes() {
 fn homes_detects_each_broken_rule() {
     shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 16);
     shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 93);
-    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 1);
+    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 9);
 }
 
 #[test]
@@ -364,17 +364,17 @@ shows! {
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
     winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
-    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 8,
+    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 47,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 12,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 34,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 12,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 30,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 3,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 1,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 7,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
     flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
