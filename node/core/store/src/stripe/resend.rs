@@ -81,7 +81,7 @@ impl Stripe {
 
     /// Makes the consumers that follow this node in everything copy a slot whole.
     ///
-    /// The log may drop the items before a consumer has read them. Their stamps then show who has missed them: the
+    /// The log may drop the items before a consumer has read them. Their stamps then show that they were missed: the
     /// floor does for the consumer of a relay, and a new stamp for a mirror.
     ///
     /// Finality: a primary drops a fill, and the log overtakes its replica. Without the new stamp, the replica would
