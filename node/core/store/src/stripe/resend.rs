@@ -74,6 +74,9 @@ impl Stripe {
     }
 
     /// As [`note_regained`](Self::note_regained), under a stamp that this primary has just issued.
+    ///
+    /// It must not count as an early drop: the next refused record would reset the slot, and relays could pass it
+    /// around without end.
     pub(super) fn log_regained(&mut self, at: Address, stamp: Stamp) {
         self.log_change(at.slot, Item::regained(at, stamp));
         self.raise_differs_until(at.slot, stamp.time);
