@@ -345,8 +345,13 @@ impl<'e> Edit<'e> {
         if has_read_all && self.view().value(name).is_none() {
             return false;
         }
-        let may_return = || self.sharing == Sharing::Copies && self.stamp.time < self.birth.after(RETURNS_AWAITED);
-        (self.sharing >= Sharing::Notices || may_return() || self.view().value(name).is_some()) && self.take(name)
+        // Finality: a primary evicts a key, a client removes a member, and a replica that has kept it is promoted.
+        let may_be_elsewhere = || match self.sharing {
+            Sharing::Alone => false,
+            Sharing::Copies => self.collection.head.is_partial() || self.stamp.time < self.birth.after(RETURNS_AWAITED),
+            Sharing::Notices | Sharing::Regions => true,
+        };
+        (may_be_elsewhere() || self.view().value(name).is_some()) && self.take(name)
     }
 
     /// Removes the member of a rank, after showing its name and its value to `look`.
