@@ -16,7 +16,7 @@ use super::{
     leaf::Member,
     merge::Merged,
     order::Place,
-    piece::{Content, Range},
+    piece::{Content, Extent, Range},
     staged::Staged,
     tally::Tally,
 };
@@ -131,6 +131,11 @@ impl Head {
     /// as `own`.
     pub(crate) fn is_forgotten_by(&self, piece: &Content<'_>, own: Origin) -> bool {
         let (sent, ended) = (&piece.head, piece.head.cleared.max(piece.head.base));
+        // A write stays: a repeated piece adds an old write to `latest`, and the node becomes a replica. If it dropped
+        // the collection for that, the changes of the same creation would never bring the other members.
+        if piece.extent == Extent::Changes && sent.named == self.named && self.named > self.cleared {
+            return false;
+        }
         // A long list loses its oldest writes, and a fold names a creation.
         let is_unknown = |write: Stamp| write > ended && write.origin != own && !sent.latest.covers(write);
         let has_unknown_write = sent.latest.0.len() < COLLECTION_ORIGINS_MAX && self.latest.iter().any(is_unknown);

@@ -1,8 +1,9 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
+use node_protocol::slot::SlotSet;
 use node_store::{Feed, Scope, Store};
 
-use super::{Link, members, node, replica_among, run, settle, tend};
+use super::{Link, evict, members, node, replica_among, run, settle, tend};
 use crate::support::{
     at_ms,
     nodes::{fill, read},
@@ -33,6 +34,52 @@ fn collection_that_only_the_primary_has_forgotten_does_not_lose_its_expiry() {
     run(primary, "SREM {t}k other", 2_001);
     feed.flow(2_001);
     assert_eq!([primary, replica].map(|store| members(store, 2_002).len()), [0, 0]);
+}
+
+#[test]
+fn removal_from_a_key_that_only_the_primary_has_evicted_outlasts_a_failover() {
+    for [add, remove, ask] in [
+        ["SADD {t}k ada eve", "SREM {t}k eve", "SISMEMBER {t}k eve"],
+        ["HSET {t}k ada 1 eve 2", "HDEL {t}k eve", "HEXISTS {t}k eve"],
+        ["ZADD {t}k 1 ada 2 eve", "ZREM {t}k eve", "ZCOUNT {t}k 2 2"],
+    ] {
+        let primary = &node(1, 1, 100);
+        primary.set_owned(SlotSet::all(), 1);
+        let replica = &replica_among(primary, 1);
+        let mut feed = Link::new(primary, replica, 0);
+        run(primary, add, 1);
+        feed.flow(1);
+        tend(primary, 600_000);
+        evict(primary, "{t}k", 600_000);
+        run(primary, remove, 600_001);
+        feed.flow(600_001);
+        replica.begin_incarnation(origin(1, 1), at_ms(600_002).wall, at_ms(600_002).wall);
+        assert_eq!(run(replica, ask, 600_003), [":0"], "{remove}");
+    }
+}
+
+#[test]
+fn former_primary_keeps_a_collection_although_it_names_a_write_that_its_successor_does_not() {
+    let [former, next, other] = &nodes();
+    let (mut feed, mut link) = (Link::new(former, next, 0), Link::new(other, former, 0));
+    run(other, "SREM {t}k old", 1);
+    let (batch, _) = link.send(at_ms(1), usize::MAX);
+    link.deliver(&batch, at_ms(1), || {});
+    feed.flow(1);
+    settle(&[former, other], 2);
+    next.settings().set_frontier(former.settings().frontier());
+    feed.flow(4);
+    tend(next, 4);
+    run(former, "SADD {t}k first", 5);
+    feed.flow(5);
+    link.deliver(&batch, at_ms(6), || {});
+    next.begin_incarnation(origin(1, 1), at_ms(7).wall, at_ms(7).wall);
+    former.follow(next.origin(), at_ms(7).wall);
+    let mut feed = Link::new(next, former, 8);
+    feed.flow(8);
+    run(next, "SADD {t}k second", 9);
+    feed.flow(9);
+    assert_eq!(members(former, 10), ["first", "second"]);
 }
 
 #[test]
