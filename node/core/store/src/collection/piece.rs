@@ -166,21 +166,10 @@ impl<'a> Content<'a> {
         Self { shape, extent, ends_only_seen: true, ..Self::of_counter(head, Leaf::default()) }
     }
 
-    /// As [`of_ended`](Self::of_ended), for a source that has only removed the members of which it has a trace. It says
-    /// nothing about the expiry, so it has that of the `held` collection.
-    pub(crate) fn of_emptied(shape: Shape, held: &Head, gone: Stamp) -> Self {
-        let (&Head { expiry_stamp, extended, expiry, kept, .. }, ended) = (held, Self::of_ended(shape, held.top, gone));
-        Self { head: Head { expiry_stamp, extended, expiry, kept, ..ended.head }, ends_only_seen: false, ..ended }
-    }
-
-    /// As [`of_emptied`](Self::of_emptied), for a source that has also dropped live members.
-    pub(crate) fn of_dropped(shape: Shape, top: Stamp, gone: Stamp) -> Self {
+    /// As [`of_ended`](Self::of_ended), for a source that has only removed the members of which it has a trace. It is
+    /// no whole copy: the source may have dropped other members, or hide them.
+    pub(crate) fn of_changed(shape: Shape, top: Stamp, gone: Stamp) -> Self {
         Self { extent: Extent::Unsure { range: None }, ends_only_seen: false, ..Self::of_ended(shape, top, gone) }
-    }
-
-    /// Returns whether this is the copy [of an emptied collection](Self::of_emptied).
-    pub(super) fn is_emptied(&self) -> bool {
-        self.is_whole() && !self.has_source() && !self.ends_only_seen
     }
 
     /// Returns whether a node has sent this whole copy. One [of an ended collection](Self::of_ended) is made up here.
@@ -491,7 +480,8 @@ impl Cut<'_> {
         // The writes that a remainder leaves out still have to reach the consumer.
         let is_passed_on = |it: Stamp| (is_copy || !is_recent && self.is_whole) && it.time > head.dropped;
         let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
-        // The creation may only count as seen here. The consumer has to serve the copy all the same.
+        // A watermark may have passed a creation that never came, and this node serves the collection all the same. The
+        // copy names that creation as arrived, or the consumer would hide it.
         let born = if head.awaits_creation() { head.named } else { head.born };
         let mut sent = Head {
             top: head.top,

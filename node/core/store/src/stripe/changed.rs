@@ -97,16 +97,13 @@ impl Stripe {
 
     /// Removes the members with a trace from a collection that the source of a whole slot has changed and forgotten.
     pub(super) fn end_traced_members(&mut self, slot: Slot, key: &[u8], told: &Told, end: WholeEnd<'_>) {
-        let (at, had) = (self.address(slot, key), told.known.as_seen());
+        let at = self.address(slot, key);
         let Some(stored) = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle))) else {
             return;
         };
-        let (piece, seen) = if told.traces.has_loss(Trace::of_key(key)) {
-            (Content::of_dropped(stored.shape(), stored.head().top, end.floor), end.seen)
-        } else {
-            (Content::of_emptied(stored.shape(), &stored.head(), end.floor), had)
-        };
-        let sender = Sender { source: end.source, seen: Some(seen), told: Some(told), ..Sender::of_string(seen) };
+        let piece = Content::of_changed(stored.shape(), stored.head().top, end.floor);
+        let sender =
+            Sender { source: end.source, seen: Some(end.seen), told: Some(told), ..Sender::of_string(end.seen) };
         self.apply_or_forget(at, key, &piece, sender, end.now);
     }
 }

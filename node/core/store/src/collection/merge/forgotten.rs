@@ -93,10 +93,12 @@ impl Collection {
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
-                    let counts = |term: &Stamp| match facts.judge_unsent((shape, &member.name), *term, gone) {
-                        Verdict::Removed => true,
-                        Verdict::Accepted => !has_floor && facts.sender.told.is_none(),
-                        Verdict::Lost | Verdict::Unknown => !has_floor,
+                    let counts = |term: &Stamp| match has_floor {
+                        true => facts.has_missed_trace(&member.name, *term, gone),
+                        false => {
+                            facts.sender.told.is_none()
+                                || facts.judge_unsent((shape, &member.name), *term, gone) != Verdict::Accepted
+                        }
                     };
                     latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
@@ -134,9 +136,7 @@ impl Collection {
                 return;
             }
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
-            if is_unfolded
-                || (piece.is_emptied() || !piece.is_whole()) && !facts.source_has_trace(&member.name, u64::MAX)
-            {
+            if is_unfolded || !piece.is_whole() && !facts.source_has_trace(&member.name, u64::MAX) {
                 return;
             }
             let mut tally = Tally::of(Some(member));

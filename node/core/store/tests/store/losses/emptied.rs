@@ -3,7 +3,7 @@
 use node_store::Store;
 
 use super::{Link, evict, forget_early, node, replica_of, run, settle, settle_and_ask, tend};
-use crate::support::at_ms;
+use crate::support::{at_ms, nodes::try_to_evict};
 
 /// For each type, how clients add the member `#` to the key `$`, take it out if it is the first, and read all.
 const TYPES: [[&str; 3]; 4] = [
@@ -65,6 +65,24 @@ fn member_that_only_the_emptying_region_has_got_does_not_come_back() {
         forget_early(us, 11);
         let ms = heal(regions, order);
         assert_eq!(regions.each_ref().map(|it| on(it, read, "", ms)), [["eu"]; 3], "{add} {order:?}");
+    }
+}
+
+#[test]
+fn member_that_is_added_again_stays_if_the_emptying_region_gets_it_and_evicts() {
+    for [add, take, read] in &TYPES[..3] {
+        let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+        ["done", "again"].into_iter().for_each(|member| _ = on(us, add, member, 1));
+        settle(&[us, eu], 2);
+        on(eu, take, "again", 5);
+        Link::new(eu, us, 6).flow(6);
+        on(eu, add, "again", 8);
+        on(us, take, "done", 10);
+        forget_early(us, 11);
+        Link::new(eu, us, 12).flow(12);
+        try_to_evict(us, "{t}k", 13);
+        let ms = settle_and_ask(&[us, eu], 20);
+        assert_eq!(on(eu, read, "", ms), ["again"], "{add}");
     }
 }
 

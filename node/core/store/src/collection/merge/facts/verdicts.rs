@@ -126,11 +126,6 @@ impl Facts<'_> {
     /// collection has this shape here.
     pub(crate) fn judge_unsent(&self, (shape, name): (Shape, &[u8]), stamp: Stamp, gone: Stamp) -> Verdict {
         let doubts = self.doubts(gone);
-        let unseen = || match doubts {
-            _ if self.content.is_emptied() => u64::MAX,
-            true => self.missed_ahead(stamp, gone) | self.unseen_until(gone, true),
-            false => self.missed_ahead(stamp, gone),
-        };
         let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             // A write stays: both nodes take over the floor of a third one, and only this one gets its traces. It has
@@ -140,12 +135,20 @@ impl Facts<'_> {
         };
         // Finality: the key's doubt comes first. Otherwise this node would not take over the floor, and would pass on
         // what the source has seen without the delete that it has forgotten.
-        let is_unknown = doubts && stamp <= self.doubt_of_key(told, shape, has_had, gone);
-        match self.source_has_trace(name, unseen()) {
-            true if !is_unknown || self.content.is_emptied() => Verdict::Removed,
-            _ if is_unknown => Verdict::Unknown,
-            _ => Verdict::Accepted,
+        if doubts && stamp <= self.doubt_of_key(told, shape, has_had, gone) {
+            Verdict::Unknown
+        } else if self.has_missed_trace(name, stamp, gone) {
+            Verdict::Removed
+        } else {
+            Verdict::Accepted
         }
+    }
+
+    /// Returns whether a member has a trace at the source of a write that has not arrived here, and may lie between a
+    /// `stamp` and the source's floor `gone`.
+    pub(crate) fn has_missed_trace(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> bool {
+        let behind = || if self.doubts(gone) { self.unseen_until(gone, true) } else { 0 };
+        self.sender.told.is_some() && self.source_has_trace(name, self.missed_ahead(stamp, gone) | behind())
     }
 
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
