@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use clock::{Now, Origin, OsClock, RegionId, Time};
+use clock::{Incarnation, Now, Origin, OsClock, RegionId, Time};
 use geo_link_core::{
     availability::{History, PeerProgress, Progress, Report},
     link::{Behind, CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
@@ -24,7 +24,7 @@ use geo_link_core::{
 };
 use node_cluster::Paused;
 use node_protocol::slot::{SLOTS, SlotSet};
-use node_store::{Matrix, Seen, Store};
+use node_store::{Seen, Store};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -130,7 +130,7 @@ impl Region {
         let (started, news) = (clock.now(), Arc::new(Notify::new()));
         let wake = news.clone();
         store.on_append(move || wake.notify_waiters());
-        store.update_matrix(|matrix| count_in(matrix, peers));
+        store.update_matrix(|matrix| matrix.set_peers(&with_removals(peers)));
         let links = Links::new(&store, ids(peers), options.refill, options.heartbeat, started);
         Self {
             name: name.to_owned(),
@@ -171,10 +171,7 @@ impl Region {
             let gone = self.peers.set(peers, |peer| PeerState::new(&self.name, peer));
             let is_one = |region: RegionId| peers.iter().any(|peer| peer.id == region);
             let gone: Vec<_> = gone.into_iter().filter(|peer| !is_one(peer.peer.id)).collect();
-            self.store.update_matrix(|matrix| {
-                gone.iter().for_each(|peer| matrix.set_member(peer.peer.id, false));
-                count_in(matrix, peers);
-            });
+            self.store.set_peers(&with_removals(peers), self.now().wall);
             links.set_peers(ids(peers), self.now());
             gone
         });
@@ -535,14 +532,9 @@ fn ids(peers: &[Peer]) -> impl Iterator<Item = RegionId> {
     peers.iter().map(|peer| peer.id)
 }
 
-/// Adds these regions to the matrix, and marks their retired incarnations.
-fn count_in(matrix: &mut Matrix, peers: &[Peer]) {
-    for peer in peers {
-        matrix.set_member(peer.id, true);
-        if let Some(last) = peer.retired {
-            matrix.retire(peer.id, last);
-        }
-    }
+/// Returns these regions, each with the last incarnation in which it was removed.
+fn with_removals(peers: &[Peer]) -> Vec<(RegionId, Option<Incarnation>)> {
+    peers.iter().map(|peer| (peer.id, peer.retired)).collect()
 }
 
 /// Returns random bits from the only source in the standard library. Suitable for jitter, not for secrets.

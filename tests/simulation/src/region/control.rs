@@ -82,13 +82,13 @@ impl Region {
         let process = &mut self.processes[index];
         if self.make.is_single {
             process.serve(&map);
-            self.has_changed |= process.follow_regions(&self.make.peers);
+            self.has_changed |= process.follow_regions(&self.make.peers, self.now);
             return;
         }
         process.controller.handle_map(&map);
         process.followers.follow_map(&map);
         self.sequencer(index, |sequencer, node| sequencer.handle_map(node, map));
-        self.has_changed |= self.processes[index].follow_regions(&self.make.peers);
+        self.has_changed |= self.processes[index].follow_regions(&self.make.peers, self.now);
     }
 
     /// Lets the controller of the leader decide.

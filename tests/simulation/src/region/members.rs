@@ -4,6 +4,8 @@
 //! each node applies them when it learns of the map. A primary that is told that its incarnation has ended asks the map
 //! for a new one.
 
+use std::time::Duration;
+
 use clock::{Incarnation, RegionId};
 use node_cluster::{MapCommand, Peer, RegionChange, Regions};
 
@@ -22,20 +24,15 @@ pub(crate) fn peers(configured: &[RegionId], said: &Regions) -> Vec<Peer> {
 
 impl Process {
     /// Applies the regions of the map. Returns whether they have changed.
-    pub(super) fn follow_regions(&mut self, configured: &[RegionId]) -> bool {
+    pub(super) fn follow_regions(&mut self, configured: &[RegionId], now: Duration) -> bool {
         let peers = peers(configured, self.map.regions());
         if peers == self.peers {
             return false;
         }
         let is_gone = |former: &&Peer| peers.iter().all(|peer| peer.id != former.id);
-        let gone = self.peers.iter().filter(is_gone).filter(|_| self.broken != Some(Broken::WaitsForTheRemoved));
-        self.store.update_matrix(|matrix| {
-            gone.for_each(|peer| matrix.set_member(peer.id, false));
-            for peer in &peers {
-                matrix.set_member(peer.id, true);
-                peer.retired.into_iter().for_each(|last| matrix.retire(peer.id, last));
-            }
-        });
+        let kept = self.peers.iter().filter(is_gone).filter(|_| self.broken == Some(Broken::WaitsForTheRemoved));
+        let members: Vec<_> = peers.iter().chain(kept).map(|peer| (peer.id, peer.retired)).collect();
+        self.store.set_peers(&members, self.clock.at(now).wall);
         self.peers = peers;
         true
     }

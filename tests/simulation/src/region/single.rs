@@ -41,7 +41,7 @@ impl Region {
 
         process.lease_until = Duration::MAX;
         process.serve(&map);
-        process.follow_regions(&self.make.peers);
+        process.follow_regions(&self.make.peers, self.now);
         self.disk = Some(state);
         self.has_changed = true;
         self.keep_mark(incarnation.birth);

@@ -60,7 +60,9 @@ impl Knowledge {
             self.absent.at(slot, all_of(peer)) == Time::ZERO
                 && self.seen.least_of_regions(slot, bit(peer)) <= self.seen.at(slot, self.rest())
         };
-        self.settings.former_peers() != 0 && regions_in(peers).all(is_unheard)
+        // A write stays: the peer is added again, and this node restarts from a snapshot before it hears the peer. It
+        // may then know the peer only as a newcomer.
+        self.settings.former_peers() | self.newcomers() != 0 && regions_in(peers).all(is_unheard)
     }
 
     /// Returns whether the deletes of a slot have to leave traces, although the frontier has passed them.
@@ -82,7 +84,8 @@ impl Knowledge {
         let (mut known, members) = (Known::default(), self.members());
         let had = if self.awaits_refill(slot) { 0 } else { members };
         regions_in(had).for_each(|region| known.note(region, self.had_of(slot, region), false));
-        // A former member may have fills from before this node has started.
+        // A removed region may hold fills from before this node's start. Any time above zero lets the floor count for
+        // them.
         regions_in(self.settings.former_peers()).for_each(|region| known.note(region, Time::ZERO.next(), false));
         let is_removed = |region| self.settings.former_peers() & bit(region) != 0;
         self.of_others(slot).for_each(|(region, time)| known.note(region, time, is_removed(region)));

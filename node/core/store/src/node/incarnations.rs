@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clock::{Incarnation, Origin, Time};
+use clock::{Incarnation, Origin, RegionId, Time};
 
 use super::Store;
 use crate::progress::{Forgetting, Matrix, Seen};
@@ -68,6 +68,19 @@ impl Store {
     /// about them.
     pub(super) fn welcome(&self, added: u64, until: Time) {
         (0..self.stripes()).for_each(|index| self.lock(index).welcome(added, until));
+    }
+
+    /// Sets the other regions, each with the last incarnation in which it was removed.
+    ///
+    /// A write stays: a region is removed and added again, and a replica gets both changes in one map. Meanwhile its
+    /// primary has sent a base that covers the region's writes. So a new removal alone makes a region a newcomer. The
+    /// welcome lasts by the clock, since such a replica has an old frontier.
+    pub fn set_peers(&self, peers: &[(RegionId, Option<Incarnation>)], now: Time) {
+        let new = self.update_matrix(|matrix| matrix.set_peers(peers));
+        if new != 0 && (0..self.stripes()).any(|index| self.lock(index).seen().origins().next().is_some()) {
+            self.welcome(new, now.max(self.settings.frontier()).after(self.matrix().forgetting().after));
+            self.lower_base(Time::ZERO);
+        }
     }
 
     /// Returns the newcomers among some `added` regions. The peers with which a node starts are none.

@@ -27,7 +27,7 @@ use node_protocol::slot::{SLOTS, Slot, SlotSet};
 
 use self::rounds::Round;
 use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
-use crate::records::bit;
+use crate::records::{bit, regions_in};
 
 /// The slots that an origin claims to speak for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -208,6 +208,22 @@ impl Matrix {
         if let Some(speaker) = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin)) {
             speaker.replicated = time;
         }
+    }
+
+    /// Sets the other regions, each with the last incarnation in which it was removed. Returns those that were added,
+    /// or were removed since the last call, with one bit for each id.
+    pub fn set_peers(&mut self, peers: &[(RegionId, Option<Incarnation>)]) -> u64 {
+        let gone = regions_in(self.peers()).filter(|region| peers.iter().all(|(id, _)| id != region));
+        gone.for_each(|region| self.set_member(region, false));
+        let mut new = 0;
+        for &(region, last) in peers {
+            if self.has_left(region) || last.is_some() && last != self.retired(region) {
+                new |= bit(region);
+            }
+            self.set_member(region, true);
+            last.into_iter().for_each(|last| self.retire(region, last));
+        }
+        new
     }
 
     /// Records that a region was added to the members, or removed from them.

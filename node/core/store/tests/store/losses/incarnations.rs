@@ -266,6 +266,27 @@ fn node_that_gets_the_base_before_it_learns_of_a_removal_doubts_nothing_at_the_r
 }
 
 #[test]
+fn replica_that_learns_of_a_removal_and_a_return_at_once_keeps_no_base() {
+    for is_base_late in [false, true] {
+        let (us, eu) = (node(1, 2, 100), Store::new(&StoreOptions { origin: origin(2, 1), ..options(2, 100) }));
+        let replica = replica_among(&us, 2);
+        Link::new(&us, &replica, 1).flow(1);
+        write(&eu, KEY, b"v", None, at_ms(5));
+        let follow = || {
+            let rest = Origin::new(region(1), Incarnation::UNBORN);
+            replica.settings().set_frontier(at_ms(60_000).wall);
+            replica.lock(replica.stripe_of(Slot::of(KEY))).advance_seen(&SlotRange::ALL, rest, at_ms(10).wall);
+        };
+        (!is_base_late).then(follow);
+        replica.set_peers(&[(region(2), Some(Incarnation::FIRST))], at_ms(60_000).wall);
+        is_base_late.then(follow);
+        replica.begin_incarnation(origin(1, 1), at_ms(60_001).wall, at_ms(60_001).wall);
+        Link::new(&eu, &replica, 60_002).flow(60_002);
+        assert!(has_key(&replica), "late: {is_base_late}");
+    }
+}
+
+#[test]
 fn returned_delete_is_not_forgotten_for_a_report_that_came_before_it() {
     let (former, eu) = (node(1, 2, 100), node(2, 2, 100));
     let primary = replica_among(&former, 2);
