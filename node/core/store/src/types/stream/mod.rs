@@ -24,7 +24,7 @@ mod table;
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use clock::Origin;
+use clock::{Origin, Time};
 
 use self::coding::{Bytes, Reader};
 pub(crate) use self::{
@@ -298,7 +298,10 @@ fn generate(edit: &Edit<'_>, region: Option<u64>) -> Option<Id> {
     let last = if follows { last.max(Id { ms: now, sequence: 0 }) } else { last };
     let may_lack_later = (last.ms > now || follows) && !edit.is_alone() && !edit.is_own(&entry_name(last));
     let last = if may_lack_later { last.leap(if follows { clock } else { now }) } else { last };
-    if edit.lacks_this_millisecond() { last.max(Id::beyond(edit.time())) } else { last }.generate_after(now, region)
+    // A write stays: a region that was never heard may have counted 0, 1, 2 in this millisecond while it had no peer.
+    let has_unheard = region.is_some() && edit.settled() == Time::ZERO;
+    if has_unheard || edit.lacks_this_millisecond() { last.max(Id::beyond(edit.time())) } else { last }
+        .generate_after(now, region)
 }
 
 /// Removes each `TOP` if all entries of its writer are gone, and cannot come back.

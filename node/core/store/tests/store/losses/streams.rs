@@ -181,6 +181,16 @@ fn entries_of_one_millisecond_all_stay_although_their_stream_is_evicted_in_betwe
 }
 
 #[test]
+fn new_region_repeats_no_id_of_a_node_that_had_no_peer() {
+    let (us, eu) = (node(1, 1, 1_000), node(2, 2, 1_000));
+    ["a", "b", "c"].iter().for_each(|job| add(&us, job, 10));
+    add(&eu, "d", 10);
+    us.update_matrix(|matrix| matrix.set_member(region(2), true));
+    settle(&[&us, &eu], 20);
+    assert_eq!([&us, &eu].map(|store| run(store, "XLEN jobs", 22)), [[":4"], [":4"]]);
+}
+
+#[test]
 fn long_stream_of_two_regions_is_the_same_everywhere_and_small() {
     const ROUNDS: u64 = 40;
     let (us, eu) = (node(1, 2, 10_000), node(2, 2, 10_000));
