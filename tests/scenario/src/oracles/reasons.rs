@@ -54,9 +54,9 @@ impl<'a, 'o> Bystander<'a, 'o> {
             // The region can tell that only as exactly as the clocks agree.
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
-            // Such a successor cannot know which keys have ended, and no region vouches for one with a limited reach.
-            || !key.is_everywhere()
-                && key.prefix != Prefix::Nothing
+            // A replica that no region has waited for takes over, and cannot know which keys have ended. It drops its
+            // fills, and doubts a listed value until it has fetched it again.
+            || (key.is_filled() || key.prefix == Prefix::Listed && at < Duration::MAX)
                 && history.skips_replicas
                 && history.may_be_lost(region, self.write.called, at)
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))

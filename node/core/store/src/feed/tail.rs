@@ -186,7 +186,12 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             if entry.is_collection() {
-                if self.stripe.is_traced(item) || self.needs_slot(at.slot, entry, stamp) {
+                // Finality: a delete is forgotten, and an older piece leaves a head with that floor as its stamp. The
+                // head would pass for the delete, but ends no string.
+                if self.stripe.is_forgotten(item)
+                    || self.stripe.is_traced(item)
+                    || self.needs_slot(at.slot, entry, stamp)
+                {
                     return;
                 }
                 self.send_recent(at.slot, entry, self.earliest(at.slot, item, position), position);
