@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use meridian_tests::{LoneNode, until};
 use redis::{Connection, InfoDict, cmd};
 use sim_wan::free_address;
@@ -78,7 +78,8 @@ impl RedisCluster {
                         cluster("FAILOVER").exec(heir)?;
                     }
                     Ok(None)
-                })?;
+                })
+                .with_context(|| self.views())?;
             }
             _ => {
                 for (node, kind) in self.0.iter().flat_map(|node| [(node, "replica"), (node, "normal")]) {
@@ -102,6 +103,12 @@ impl RedisCluster {
             views.iter_mut().flatten().for_each(|range| range.truncate(3));
             Ok((views.iter().all(|view| *view == views[0]) && self.primaries()?.len() == 2).then_some(()))
         })
+    }
+
+    /// Returns what each node knows of the cluster.
+    fn views(&self) -> String {
+        let view = |node: &LoneNode| anyhow::Ok(cluster("NODES").query::<String>(&mut node.connect()?)?);
+        self.0.iter().map(|node| view(node).unwrap_or_else(|error| error.to_string())).collect::<Vec<_>>().join("\n")
     }
 
     fn with_role(&self, wanted: &str) -> Result<Vec<Connection>> {
