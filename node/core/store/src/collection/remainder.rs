@@ -85,7 +85,8 @@ impl Collection {
         // its source has forgotten would end nothing that arrives later.
         let has_older = || self.has_live_until(dropped);
         if !is_known && !facts.has_all_until(dropped) && (is_tail || !has_older()) {
-            // The older part has not come here yet, and the source may claim that it has.
+            // Agreement: the remainder overtakes its older part, and its source's `seen` then covers that part. Unless
+            // the part is noted as missing, this node would serve the remainder as the whole collection.
             let was_served = before.born > self.head.cleared && !self.members.view().is_empty();
             if self.head.is_partial() || is_tail || !(piece.begins_copy() || was_served) {
                 self.head.lost = self.head.lost.max(dropped);
@@ -157,7 +158,8 @@ impl Collection {
         merged.is_regained |= head.dropped > before.dropped && !before.is_hollow();
         let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
-        // A source that has got a copy since, and could not take it, asks for another one.
+        // The source names this node's `resent`, so it has got the answer already. If it could not take that copy, it
+        // asks for another one itself.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
         // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
         let lacks_more = || {
@@ -167,7 +169,8 @@ impl Collection {
         // Agreement: the source evicts a patched string and begins a remainder, and this node folds the older patches.
         // They look ended, but live on in the base. Without a whole copy the source would serve only its later patches.
         let has_folded = || sent.dropped > Time::ZERO && head.base > sent.base && self.has_base();
-        // The creation is answered once. The changes that follow it are many.
+        // Only the first piece that shows a remainder gets a whole copy as an answer. One for each later change would
+        // flood the links.
         let is_first = match piece.extent {
             Extent::Whole { to: None, .. } => true,
             Extent::Changes => sent.born > Stamp::ZERO || sent.named > before.named.min(head.resent),
@@ -176,7 +179,8 @@ impl Collection {
         merged.is_missed |= !has_got_copy
             && is_first
             && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more() || has_folded());
-        // Other regions may have taken over this remainder. They get the same copy only if it answers the creation.
+        // Agreement: this node sends a remainder, another region takes it over, and a copy completes it here. That
+        // region gets the copy only if it was sent to all. Otherwise this node passes it on.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !(piece.is_resent(facts) && sent.named >= before.named);
         // Agreement: a region answers this remainder, but evicts before its whole copy is sent. This node may hand over
@@ -184,7 +188,8 @@ impl Collection {
         merged.is_missed |= is_remainder && piece.is_unsure() && head.resent < head.named;
         merged.wants_copy |= is_remainder
             && match piece.extent {
-                // The source had more, or one of the two has not got the copy of a region that had.
+                // Ask again if the source leaves out less than this node. A different `resent` shows that one of the
+                // two has missed a copy which a third region has sent to all.
                 Extent::Whole { to: None, .. } => sent.dropped < head.dropped || sent.resent != before.resent,
                 Extent::Unsure { .. } => true,
                 _ => false,
@@ -220,7 +225,8 @@ impl Collection {
     /// Returns the time up to which members have to go if writes up to `time` are missing; `None` if all may stay.
     fn parting(&self, time: Time) -> Option<Time> {
         let Self { head, members } = self;
-        // The increments that an eviction has kept are all that the node had.
+        // No write is known to be missing, and all members have changed later. So the older terms are sums that an
+        // eviction has kept whole.
         if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
             return None;
         }

@@ -87,7 +87,8 @@ impl Knowledge {
         let (mut seen, own) = (self.seen_in_full(slot, matrix), self.origin());
         let (own_region, gap) = (all_of(own.region()), self.own_gap(slot, source, its_seen, matrix));
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
-            // That node has records of this incarnation, so it has sent what it had of earlier ones.
+            // The source has forgotten a write of this incarnation, so the two have been linked since its birth. The
+            // source has then returned all that it had of earlier incarnations.
             seen.advance(own_region, Time::MAX);
         } else if let Some(gap) = gap.filter(|_| !self.is_welcoming() && seen.at(own_region) < self.hlc.last()) {
             seen = seen.with(|origin, time| Some(if origin == own_region { gap } else { time }));
@@ -97,14 +98,15 @@ impl Knowledge {
         {
             seen.advance(origin, time);
         }
-        // Another region may return what it has inherited from this one. That does not close a gap.
+        // This node forgets its own writes, and the source inherits that floor and sends it back. Those writes count as
+        // seen, except beyond a gap that a failover has left.
         let forgotten_here = self.forgotten.of(slot).listed(own_region).unwrap_or_default();
         seen.advance(own_region, forgotten_here.min(gap.unwrap_or(Time::MAX)));
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
         let mut for_own = seen.clone();
         for (origin, time) in forgotten.latest.iter() {
-            // A region of which nothing was ever seen has forgotten before it had anything of this one, unless it has
-            // been linked to a predecessor.
+            // A write stays: a region forgets deletes, and is only then linked with this one. It had no write of this
+            // region, so those deletes end none. The exception is a gap: it may have been linked with a predecessor.
             if is_other_region(origin) && seen.at(origin) == Time::ZERO && gap.is_none_or(|gap| time <= gap) {
                 for_own.advance(origin, Time::MAX);
             }
@@ -144,7 +146,8 @@ impl Knowledge {
 
     /// Notes that a slot has forgotten a record which all regions have seen.
     pub(super) fn note_passed(&mut self, slot: Slot, Stamp { time, origin }: Stamp) {
-        // This node has passed on the records of a region that is no member.
+        // A removed region sends no more watermarks. This node has passed on its records before its own watermark, so
+        // they are noted under this region.
         let of = if self.members() & bit(origin.region()) == 0 { self.origin() } else { origin };
         self.forgotten.advance_slot(slot, all_of(of.region()), time);
         self.note_absent(slot);

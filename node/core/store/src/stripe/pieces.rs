@@ -127,7 +127,8 @@ impl Stripe {
             held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted && !is_drained(held)
         };
         let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
-        // A former primary returns patches that other regions may have folded without them.
+        // Agreement: a former primary returns patches from behind the frontier. Other regions may have folded without
+        // them, so they are refused.
         let is_too_late = || {
             arrival.content.shape.is_patched()
                 && written.time <= self.knowledge.settled(at.slot)
@@ -149,7 +150,8 @@ impl Stripe {
         open.expect_piece();
         let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
-            // A remainder is older than the write that has named it. Mere changes do not show that it was one.
+            // Only a complete copy or a small creation shows that the key is new. Mere changes may belong to a
+            // remainder, which has members from before its creation.
             let has_all = content.head.dropped == Time::ZERO && (content.is_whole() || content.is_small_creation());
             let is_new = has_all && !self.has_had_part(arrival) && !self.has_fallen_behind(arrival);
             let (region, floor) = (written.origin.region(), self.floor(at.slot));
@@ -174,7 +176,8 @@ impl Stripe {
         }
         // An entry without any member says no more than the floor. A repeated piece may have made it.
         let is_void = found.is_none() || members.view().is_empty() && members.removed() == 0 && !head.is_partial();
-        // A region that may not have the key may have reported it as seen.
+        // A rule lists this region for the key. A region that is not listed gets only markers, and may have passed on a
+        // watermark without the members.
         let is_listed = || found.is_none() && self.prefixes.rule(key).lists(self.origin().region());
         if is_void && content.head.named <= head.gone && (self.is_extended_late(arrival) || is_listed()) {
             head.lost = head.lost.max(head.gone.time);
@@ -208,8 +211,8 @@ impl Stripe {
         let &Arrival { at, key, content, sender, .. } = arrival;
         let is_untraced = if sender.source == Source::Region { content.ends_only_seen } else { sender.is_scanning };
         if is_behind && is_untraced {
-            // A trace of what all regions have seen would only spread doubt. A scan within the region would have brought
-            // the traces, which that of an older region does not.
+            // Nothing was forgotten early, so a trace of the key would only spread doubt. A scan within this region
+            // shows that by bringing no traces. That of another region does not: an older version never sends any.
             self.knowledge.note_untraced(at.slot, gone);
         } else if is_behind {
             self.knowledge.add_traces(at.slot, &[Trace::of_key(key)], gone);

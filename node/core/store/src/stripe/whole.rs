@@ -164,7 +164,8 @@ impl Stripe {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
         if doubts.fills > Time::ZERO {
-            // The readers of a slot that has started empty have all come after what other regions have forgotten.
+            // A slot that has started empty got its fills after all that other regions have forgotten. So the
+            // difference of the clocks need not count.
             let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
@@ -243,14 +244,15 @@ impl Stripe {
     /// Returns the time up to which an entry is in doubt.
     fn doubt_of(&self, entry: Entry<'_>, judge: &Judge<'_>) -> Time {
         let region = entry.stamp().origin.region();
-        // Only a value can be wrong to keep.
+        // A tombstone or a marker cannot bring anything back, so the milder doubt for this region's own writes applies.
         let is_own = region == self.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
         let untraced = judge.without_trace(entry.key());
         let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
         let doubts = if is_own { own } else { others };
         match self.prefixes.rule(entry.key()) {
             rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
-            // The source never gets these, so it may have ended any of them once it knows their region.
+            // The source never gets withheld values or fills. Its deletes may have ended any of them, unless it has
+            // never heard their region.
             rule if (rule.is_withheld() || entry.is_fill()) && judge.limit(entry.key(), region) == Time::ZERO => {
                 Time::ZERO
             }
@@ -296,7 +298,8 @@ impl Stripe {
                 let may_live_on =
                     entry.kind() != Kind::Tombstone && (may_be_evicted || self.is_listed_for(entry.key(), end));
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
-                // A third region may lack this record, although it has seen all that the source has forgotten.
+                // Finality: this node drops the record, and a third region still holds an older value of the key. That
+                // region may have seen all that the source has forgotten, so it needs a trace from here.
                 if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
                     // Other regions may still hold what is dropped here, whatever they have confirmed.
                     let traces = self.traces_of(entry, false);

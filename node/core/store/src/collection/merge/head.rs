@@ -35,7 +35,8 @@ impl Collection {
     /// Notes that a later creation has arrived, in a piece that leaves out what its source has `dropped`.
     pub(super) fn merge_creation(&mut self, piece: &Content<'_>, dropped: Time, merged: &mut Merged) {
         let (head, born) = (&mut self.head, piece.head.born);
-        // A creation vouches for the earlier writes of its origin. That of a remainder has come without some.
+        // Agreement: `born` also says that all earlier writes of its origin have arrived. A remainder's creation leaves
+        // some out, so it must not raise `born` in a complete collection.
         let has_more = dropped > head.dropped && head.born > head.cleared && !head.is_lacking();
         if born > head.born && !has_more {
             head.born = born;
@@ -119,7 +120,8 @@ impl Collection {
         let [ours, theirs] = [&self.head, sent].map(|it| it.expiry_stamp.max(it.extended));
         let order = (sent.expiry_stamp, sent.extended).cmp(&(self.head.expiry_stamp, self.head.extended));
         if order.is_eq() && piece.shape.is_string() && theirs > Stamp::ZERO && sent.expiry > self.head.expiry {
-            // Two regions have converted a string after the same write, and only one knew of this expiry.
+            // Agreement: two regions convert the same string, and only one knows of its latest expiry. Both expiries
+            // then have the same stamp, so the later end wins.
             (self.head.expiry, merged.is_regained) = (sent.expiry, true);
         }
         if order.is_lt() && theirs > Stamp::ZERO && matches!(piece.extent, Extent::Whole { to: None, .. }) {
@@ -141,12 +143,14 @@ impl Collection {
         if sent.expiry_stamp <= self.head.cleared || is_old && !self.is_floor_known(piece, facts) {
             return;
         }
-        // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
+        // Finality: a collection expires here and is forgotten, and a source that has seen as much still sends it. Its
+        // expiry lies under `gone`, so the sent members end as well.
         if let Some(end) = sent.end().filter(|end| is_old && *end <= self.head.gone) {
             return self.clear(end);
         }
         if is_old && self.head.born > theirs && !self.head.is_partial() {
-            // The key had no member when it was created again. The source drops the expiry when it learns of that.
+            // A write stays: a key runs empty and is created again, and a source repeats the former expiry. That expiry
+            // would end the new members. The source drops it when it gets the creation.
             return;
         }
         self.head.extended = sent.extended;

@@ -93,8 +93,8 @@ impl Collection {
                 || is_born
                 || before.latest.covers(stamp) && facts.has_region_watermark(stamp)
         };
-        // A primary of this region sends a write and fails, and the only peer drops the write. No node has it any more.
-        // Waiting for it would cost all the other members as well.
+        // A write stays: a primary of this region sends a write and fails, and the only peer drops the write. No node
+        // has it any more. Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
         let is_given_up = |stamp: Stamp| {
             is_whole && before.born < stamp && facts.own_region_if_only_peer() == Some(stamp.origin.region())
@@ -118,13 +118,15 @@ impl Collection {
         let takes_floor = head.is_partial() && piece.is_unsure() && sent.gone > head.gone;
         let is_known = sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it));
         let is_echo = is_known && sent.named <= before.named && !takes_floor;
-        // Such writes have ended only members that are in doubt anyway.
+        // The only peer has lost writes, and has forgotten nothing of the key early. Those writes can have ended only
+        // members that are in doubt anyway, and no third region could send them.
         let is_settled = || piece.ends_only_seen || facts.sender.told.is_some_and(|told| told.is_settled(facts.key));
         let is_for_good = facts.own_region_if_only_peer().is_some() && is_settled();
         // A write stays: an eviction that keeps all members still hides them, by a `lost` right after `cleared`.
         let is_nominal = lost <= head.cleared.time.next();
         if is_served && (is_echo || is_for_good || is_nominal) {
-            // Nothing is waited for. A region that has more answers a copy with its own.
+            // The collection stays served, and is sent to all. A region that has the lost writes finds them missing in
+            // that copy, and sends its own.
             merged.is_missed |= head.resent.time <= lost;
         } else {
             (head.lost, head.copied) = (lost, None);
@@ -136,7 +138,8 @@ impl Collection {
     pub(super) fn adopts(&self, piece: &Content<'_>, staged: Option<&Staged>, facts: &Facts<'_>) -> bool {
         let (Extent::Whole { from, .. }, head) = (&piece.extent, &self.head) else { return false };
         let has_all = || {
-            // The removal of such a member may be forgotten here.
+            // Finality: the removal of a member under `gone` may be forgotten here. The copy would bring the member
+            // back, unless its source has seen all up to `gone`.
             let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone)
                 || staged.is_some_and(|staged| staged.has_any_until(head.gone));
             let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
@@ -160,7 +163,8 @@ impl Collection {
         let has_more = head.is_lacking()
             || piece.head.dropped < head.dropped
             || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();
-        // Readers of a remainder would get a part of the older members.
+        // The first pieces of a staged copy were given up. With the others, readers of a remainder would get only a
+        // part of the older members.
         let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
         let is_complete = || piece.has_source() && !would_mix && has_all();
         has_more && is_next && (facts.breaks(Sabotage::AnySource) || is_complete())

@@ -82,8 +82,9 @@ impl Collection {
             return merged.note_if_ended(self.head.cleared, member, facts);
         }
         if member.stamp <= self.head.base {
-            // The base stands for the patches of its own write. It replaces a fold that has missed an earlier one,
-            // unless that was sent to all later.
+            // Agreement: two regions fold up to the same stamp, and one of them has missed an earlier patch. The sent
+            // base replaces the held one, unless that has a later `resent`. Any other write up to the base is a part of
+            // it.
             let is_base = member.name.is_empty() && member.stamp == self.head.base;
             match self.members.view().member(b"") {
                 Some(held) if is_base && held.stamp == member.stamp && held.value != member.value => {
@@ -148,7 +149,8 @@ impl Collection {
                 }
                 let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
                 merged.has_ended_again |= is_removed && facts.has_seen(member.stamp);
-                // The source counts the removal as seen, and has never got it.
+                // Agreement: a member is removed here, and a source that counts the removal as seen still sends the
+                // member. No feed owes it the removal, so the collection is sent again.
                 let outlives = held.value.is_none() && member.value.is_some() && member.stamp < held.stamp;
                 merged.has_ended_again |= outlives && can_vouch && facts.source_has_seen(held.stamp);
                 let are_removals = held.value.is_none() && member.value.is_none();

@@ -55,7 +55,8 @@ impl Collection {
         let (sent, dropped) = (piece.by_name(piece.shape), Stamp::last_at(piece.head.dropped));
         let is_missed = |held: Member<'_>, write: Stamp| {
             let sent = sent(&held.name);
-            // No removal explains a share that is missing beside older ones.
+            // Shares are removed from the oldest on. So if the source has a different sum without this share, it has
+            // missed the share, even under its floor.
             let is_other_sum =
                 !held.tally.is_empty() && sent.is_some_and(|it| it.value.is_some() && it.value != held.value);
             write > dropped.max(self.head.base)

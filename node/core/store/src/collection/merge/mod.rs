@@ -114,8 +114,9 @@ impl Collection {
 
     /// Compares the result with the state `before`, and with the piece.
     fn conclude(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
-        // A source that lacks a part does not name the write that has cleared the key.
-        // And a later fold hides from a replica that some of its patches were deleted.
+        // Agreement: the mirrors have to learn that `cleared` has risen. No stamp in the log says so if the source
+        // lacks a part, since it does not name the clearing write. And a later fold would hide that patches were
+        // deleted.
         let has_patches =
             self.members.shape.is_patched() && self.head.base == Stamp::ZERO && self.head.born == before.born;
         merged.is_regained |= (merged.stamps.is_empty() || has_patches) && self.head.cleared > before.cleared;
@@ -126,7 +127,8 @@ impl Collection {
         if piece.head.dropped.max(before.dropped) > Time::ZERO {
             self.compare_remainders(piece, before, facts, merged);
         }
-        // No further piece will say that all of the creation is sent. Only a watermark does.
+        // A write stays: the last piece of a copy has not brought the creation. The collection would stay hidden until
+        // a watermark comes, so this node asks for it.
         let is_last = piece.extent != Extent::Changes && !merged.is_copying;
         merged.wants_copy |= is_last && self.head.awaits_creation() && !self.head.is_lacking();
         merged.has_changed =

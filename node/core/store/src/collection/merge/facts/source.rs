@@ -51,7 +51,8 @@ impl Facts<'_> {
         let reached = |origin: Origin| {
             let is_member = here.members() & bit(origin.region()) != 0;
             let is_forgotten_early = here.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
-            // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
+            // How far do writes count that have come ahead of their watermark? Not at all if nothing was forgotten
+            // early: the frontier has not passed them, so they are still held.
             let forgotten = match (is_member, is_forgotten_early) {
                 (true, false) => Time::ZERO,
                 // Agreement: no watermark will cover the last writes of a dead region, so only the forgotten ones
@@ -159,8 +160,8 @@ impl Facts<'_> {
                 // The source has passed on the last writes of a removed region before its own watermark.
                 is_early && time > seen.base()
             } else {
-                // Nothing of a newcomer is forgotten before it has arrived here, unless this node has less data
-                // than its predecessor.
+                // The source forgets nothing of a newcomer before it has arrived here. So a newcomer counts only for
+                // early forgetting, or if this node was removed or has less data than its predecessor.
                 let is_heard = reached > Time::ZERO || Some(origin.region()) == self.sender.region;
                 let is_early = is_early && (is_heard || time > seen.base() && self.may_have_trace_of(origin.region()));
                 let is_copied = !has_met && (self.has_foreign || self.is_absent)
