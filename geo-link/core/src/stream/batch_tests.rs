@@ -107,6 +107,7 @@ fn items() -> impl Strategy<Value = Owned> {
         any::<u64>().prop_map(|checksum| FeedItem::Prefixes { checksum }),
         stamps().prop_map(|stamp| FeedItem::Bid { slot: Slot::of(b"bid"), key: b"bid", stamp }),
         stamps().prop_map(|stamp| FeedItem::Lack { slot: Slot::of(b"lack"), key: b"lack", stamp }),
+        stamps().prop_map(|stamp| FeedItem::Eviction { slot: Slot::of(b"gone"), key: b"gone", stamp }),
         (stamps(), any::<Option<u64>>(), any::<Option<[u8; Terms::SIZE]>>()).prop_map(|(stamp, expiry, terms)| {
             let (expiry, terms) = (expiry.map(Expiry::at_unix_ms), terms.map(Terms::from_bytes));
             FeedItem::Fill { slot: Slot::of(b"fill"), fill: Fill { key: b"fill", stamp, value: b"row", expiry, terms } }
@@ -194,7 +195,7 @@ proptest! {
             FeedItem::Part { part, .. } => vec![part.stamp.time],
             FeedItem::Piece { piece, .. } => vec![piece.stamp.time],
             FeedItem::Fill { fill, .. } => vec![fill.stamp.time],
-            FeedItem::Flush { flush: Flush { stamp, .. }, .. } | FeedItem::Bid { stamp, .. } | FeedItem::Lack { stamp, .. } => vec![stamp.time],
+            FeedItem::Flush { flush: Flush { stamp, .. }, .. } | FeedItem::Bid { stamp, .. } | FeedItem::Lack { stamp, .. } | FeedItem::Eviction { stamp, .. } => vec![stamp.time],
             FeedItem::SlotEnd { floor, seen, .. } => {
                 floor.map(|floor| floor.time).into_iter().chain(seen.iter().map(|(_, time)| time)).collect()
             }

@@ -3,7 +3,7 @@
 //! A body with a large item is *long*. It waits here, and its bytes travel ahead in *fragments*, as fast as the
 //! [`Allowance`] permits. Its batch follows with the last bytes. Meanwhile the feed is polled as usual, and each new body
 //! is divided:
-//! - Records, parts, pieces, fills and bids leave at once, unless something of their slot waits.
+//! - Records, parts, pieces, fills, bids and evictions leave at once, unless something of their slot waits.
 //! - Everything else waits in its order: the rest of such a slot, scans, watermarks and reports.
 //!
 //! So each slot gets its items in the order of the feed, and no statement arrives before the records that it covers.
@@ -175,7 +175,7 @@ impl Body {
 }
 
 const fn is_of_key(item: &FeedItem<'_>) -> bool {
-    item.stamp().is_some() || matches!(item, FeedItem::Bid { .. })
+    item.stamp().is_some() || matches!(item, FeedItem::Bid { .. } | FeedItem::Eviction { .. })
 }
 
 /// Returns the size of an item's value.

@@ -361,6 +361,14 @@ pub const SHRINKING_BYTES_MIN: usize = 64;
 /// Policy: they wait in their region until half of that margin is free again.
 pub const FULL_MARGIN_SHARE: usize = 16;
 
+/// A replica evicts what its primary evicts. That may arrive after the writes for which it has made room, so a replica
+/// may exceed its limit by one part in this many. Policy: beyond that it also evicts by its own choice.
+pub const REPLICA_MARGIN_SHARE: usize = 32;
+
+/// The keys of evictions take at most this many bytes for each item that the log can hold. Policy: a mirror that has
+/// missed an older eviction gets its slot whole.
+pub const EVICTED_KEY_BYTES_PER_ITEM: usize = 16;
+
 /// For how long the keys that a removed region has missed are listed, and the inverse of their greatest share of the
 /// budget for tombstones. By default that is about three million keys.
 ///

@@ -89,6 +89,24 @@ fn full_region_lets_additions_wait_and_catches_up_when_consumers_have_made_room(
     });
 }
 
+#[test]
+fn evicted_key_does_not_come_back_after_a_failover() {
+    with_lab(&["--regions=small", "--primaries=1", "--replicas=1", "--wan=none"], |lab| {
+        let [primary, replica] = &lab.regions[0].nodes[..] else { panic!("two nodes") };
+        until_feeds(primary, replica)?;
+        primary.run::<()>(&["SET", "{t}string", "old"])?;
+        primary.run::<()>(&["RPUSH", "{t}list", "old"])?;
+        // Only the primary gets a limit.
+        crowd_out(lab, &["{t}string", "{t}list"].map(str::to_owned), "{t}")?;
+        ensure!(primary.run::<Option<String>>(&["SET", "{t}string", "new", "XX"])?.is_none());
+        ensure!(primary.run::<Option<String>>(&["LPOP", "{t}list"])?.is_none());
+        let kept: usize = primary.run(&["DBSIZE"])?;
+        fail_over(lab, &lab.regions[0], replica)?;
+        replica.until_result(&["EXISTS", "{t}string", "{t}list", "{t}last"], &1)?;
+        replica.until_result(&["DBSIZE"], &kept)
+    });
+}
+
 /// Lets the small region evict the keys. The names of the fillers begin with `tag`.
 fn crowd_out(lab: &Lab, keys: &[String], tag: &str) -> Result<()> {
     let small = lab.region("small");

@@ -472,7 +472,7 @@ impl Split {
                     }
                 }
             }
-            FeedItem::Owed { .. } | FeedItem::Lack { .. } => {}
+            FeedItem::Owed { .. } | FeedItem::Lack { .. } | FeedItem::Eviction { .. } => {}
             FeedItem::Speaks { origin, epoch, slots } => {
                 self.note_claim(*origin, Claim { epoch: *epoch, slots: slots.clone() });
                 self.branches.iter_mut().for_each(|branch| branch.push(item));

@@ -25,8 +25,8 @@
 //!
 //! A fill and a piece of a collection use the columns of a value, a bid those of a tombstone. Parts, fills, bids and
 //! checksums of prefixes are items of version 4 of the protocol; pieces, flushes of one database, and what a sender has
-//! seen or forgotten, are items of version 5. The traces of a slot are of version 6, and take the place of a value. A feed
-//! creates no item that its peer does not know.
+//! seen or forgotten, are items of version 5. Version 6 adds the traces of a slot, in the place of a value, and
+//! evictions, in that of a tombstone. A feed creates no item that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!
@@ -131,7 +131,8 @@ mod kind {
     pub(super) const PIECE: u8 = 20;
     pub(super) const LACK: u8 = 21;
     pub(super) const TRACES: u8 = 22;
-    pub(super) const LAST: u8 = TRACES;
+    pub(super) const EVICTION: u8 = 23;
+    pub(super) const LAST: u8 = EVICTION;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 

@@ -160,6 +160,10 @@ impl<'a> Items<'a> {
                 let (stamp, key) = (self.take_stamp(byte)?, self.take_key()?);
                 Ok(FeedItem::Lack { slot: Slot::of(key), key, stamp })
             }
+            kind::EVICTION => {
+                let (stamp, key) = (self.take_stamp(byte)?, self.take_key()?);
+                Ok(FeedItem::Eviction { slot: Slot::of(key), key, stamp })
+            }
             kind::PREFIXES => Ok(FeedItem::Prefixes { checksum: take_number("seens", &mut self.columns.seens)? }),
             kind @ (kind::ENDS | kind::LASTS) => self.take_part(byte, kind == kind::ENDS),
             kind::WATERMARK => {

@@ -71,6 +71,10 @@ impl BodyWriter {
                 self.put_stamped(kind::LACK, *stamp);
                 self.put_key(key);
             }
+            FeedItem::Eviction { key, stamp, .. } => {
+                self.put_stamped(kind::EVICTION, *stamp);
+                self.put_key(key);
+            }
             FeedItem::Prefixes { checksum } => {
                 self.kinds.push(kind::PREFIXES);
                 put_varint(&mut self.seens, *checksum);

@@ -29,6 +29,8 @@ pub(super) struct Context<'a> {
     pub(super) own: RegionId,
     pub(super) consumer: Origin,
     pub(super) vocabulary: Vocabulary,
+    /// Whether the consumer drops what is evicted here: it is a replica, or the slots move to it.
+    pub(super) tells_evictions: bool,
     pub(super) now: Now,
     /// The [limit](crate::Succession) on promises when the poll began.
     pub(super) promise_limit: Time,

@@ -94,6 +94,11 @@ impl Lane {
         let emit = &mut |item: &FeedItem<'_>| context.emit_limited(item, seen, emit);
         self.tell_flushes(stripe, context, seen, emit);
         let read = if claims.is_empty() { self.tail(stripe, context, seen, emit) } else { 0 };
+        // If the log overtook the tail, the consumer would miss evictions, and the scans would begin again.
+        if context.tells_evictions && read > 0 && stripe.has_evicted() && stripe.log.is_gaining_on(self.position) {
+            self.jobs.take_over(context);
+            return 1 + read;
+        }
         let looks = read
             + self.continue_job(stripe, context, emit)
             + self.scan(stripe, context, seen, claims, emit)

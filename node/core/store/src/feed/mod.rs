@@ -126,6 +126,7 @@ pub struct Feed {
     /// The origin under which the consumer writes. The consumer lacks none of its records.
     consumer: Origin,
     vocabulary: Vocabulary,
+    is_snapshot: bool,
     /// The checksum of the rules for key prefixes that the consumer was told.
     prefixes: u64,
     /// The owed slots that the consumer was told.
@@ -194,6 +195,7 @@ impl Feed {
             followed: None,
             consumer,
             vocabulary: Vocabulary::All,
+            is_snapshot: false,
             prefixes: 0,
             owed: Arc::default(),
             relay: Relay::default(),

@@ -60,6 +60,7 @@ fn with_bytes<'a>(item: &FeedItem<'_>, key: &'a [u8], bytes: &'a [u8]) -> FeedIt
         }
         FeedItem::Bid { slot, stamp, .. } => FeedItem::Bid { slot, key, stamp },
         FeedItem::Lack { slot, stamp, .. } => FeedItem::Lack { slot, key, stamp },
+        FeedItem::Eviction { slot, stamp, .. } => FeedItem::Eviction { slot, key, stamp },
         FeedItem::SlotTraces { slot, .. } => FeedItem::SlotTraces { slot, bytes },
         FeedItem::Prefixes { checksum } => FeedItem::Prefixes { checksum },
         FeedItem::Owed { slots } => FeedItem::Owed { slots },

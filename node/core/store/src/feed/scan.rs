@@ -5,6 +5,7 @@
 //! - A record was forgotten before it was sent.
 //! - The consumer lacks records of an origin that is silent.
 //! - This node refused a record, and the consumer may hold something older of its key.
+//! - The consumer is a mirror, and the log has dropped the key of an eviction.
 //! - The consumer asked for a clone.
 //!
 //! When the scan of a slot begins, the feed notes what this node has `seen` there. When the scan is complete, the
@@ -242,7 +243,8 @@ impl Scan {
     /// here whole (`is_reset`).
     fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
         let table = stripe.table(self.slot);
-        let may_differ = context.copies_fills() && self.low < table.differs_until;
+        let may_differ = context.copies_fills() && self.low < table.differs_until
+            || context.tells_evictions && self.low < table.evicted_until;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
         // Watermarks also rise without writes: the last one of a former primary may arrive under much later floors.
         let has_written = |&&(origin, low): &&(Origin, Time)| {

@@ -35,8 +35,6 @@ pub(super) struct Spans {
     sent: u64,
     /// Whether the feed has given up since.
     is_behind: bool,
-    /// Whether the feed keeps changes whole in a region of one node, too.
-    is_always: bool,
 }
 
 impl Spans {
@@ -44,10 +42,6 @@ impl Spans {
     /// log looks unchanged.
     pub(super) fn are_sent(&self, store: &Store) -> bool {
         self.sent == store.spans()
-    }
-
-    pub(super) fn always() -> Self {
-        Self { is_always: true, ..Self::default() }
     }
 }
 
@@ -79,7 +73,7 @@ impl Feed {
                 (self.spans.sent, self.spans.is_behind) = (before, false);
                 return walked;
             }
-            if after == self.spans.sent || !self.spans.is_always && store.owned().is_none() {
+            if after == self.spans.sent || !self.is_snapshot && store.owned().is_none() {
                 return walked;
             }
             unfinished += usize::from(!is_drained);

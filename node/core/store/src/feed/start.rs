@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
 
-use super::{Feed, Scope, context::is_stamped_by, lane::Lane, spans::Spans};
+use super::{Feed, Scope, context::is_stamped_by, lane::Lane};
 use crate::{node::Store, progress::SeenTable};
 
 impl Feed {
@@ -82,7 +82,7 @@ impl Feed {
     /// As [`of_slots`](Self::of_slots), for a snapshot: a poll that drains the feed ends within no change of several
     /// slots, even on a lone node.
     pub fn of_snapshot(store: &Store, slots: SlotSet) -> Self {
-        Self { spans: Spans::always(), ..Self::of_slots(store, slots) }
+        Self { is_snapshot: true, ..Self::of_slots(store, slots) }
     }
 
     /// Sends everything, for a consumer that starts from nothing.

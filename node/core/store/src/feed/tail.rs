@@ -12,7 +12,7 @@
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
 //!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
-//! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
+//! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces. An eviction belongs to no run, and only mirrors get it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -87,6 +87,11 @@ impl Lane {
                 // Other regions learn of the reset from its source, if they can.
                 if context.reports_others() {
                     self.reset.insert(slot);
+                    self.queue_again(slot);
+                }
+            } else if let Subject::Eviction(_) = item.subject() {
+                let is_due = context.tells_evictions && hold.is_news(slot, item) && !self.queued.contains(slot);
+                if is_due && hold.send_eviction(slot, item.stamp(), position).is_err() {
                     self.queue_again(slot);
                 }
             } else if hold.is_news(slot, item) && !self.is_covered(slot, position) {
@@ -280,7 +285,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             // A copy may still hold members of a collection that has ended here without a write.
             Subject::Regained(at) if context.copies_fills() && stripe.entries_at(at).next().is_none() => is_news,
             Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.resends.due(slot),
-            Subject::Flush => false,
+            Subject::Flush | Subject::Eviction(_) => false,
         }
     }
 
@@ -336,7 +341,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                         }
                     }
                 }
-                Subject::Regained(_) | Subject::Flush | Subject::Reset(_) => {}
+                Subject::Regained(_) | Subject::Flush | Subject::Reset(_) | Subject::Eviction(_) => {}
             }
         }
         regained.into_values().for_each(|entry| self.send_entry(slot, entry, News::ALL));
@@ -361,6 +366,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 
     #[inline(never)]
+    /// Sends the eviction at a position, unless its key has a value again. A later item sends that value.
+    fn send_eviction(&mut self, slot: Slot, stamp: Stamp, position: LogPosition) -> Result<(), NeedsScan> {
+        let key = self.stripe.log.evicted_key(position).ok_or(NeedsScan)?;
+        if !self.stripe.holds_value(slot, key) {
+            self.bytes += (self.emit)(&FeedItem::Eviction { slot, key, stamp });
+        }
+        Ok(())
+    }
+
     fn send_recent(&mut self, slot: Slot, entry: Entry<'_>, from: Time, position: LogPosition) {
         let since = (from, self.stripe.log.length_at(position));
         self.bytes += self.context.emit_recent(self.stripe, slot, entry, since, &mut self.emit);

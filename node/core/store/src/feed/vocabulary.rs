@@ -60,6 +60,15 @@ pub enum FeedItem<'a> {
         /// The write that is wanted.
         stamp: Stamp,
     },
+    /// The sender has evicted a key, and holds no value of it. Only sent within a region.
+    Eviction {
+        /// The key's slot.
+        slot: Slot,
+        /// The key.
+        key: &'a [u8],
+        /// When it was evicted. This is no write.
+        stamp: Stamp,
+    },
     /// The sender has other rules for key prefixes from here on. Before the first such item it has none.
     Prefixes {
         /// The [checksum](crate::Prefixes::checksum) of the rules.
@@ -146,13 +155,14 @@ impl<'a> FeedItem<'a> {
         }
     }
 
-    /// Returns the key of a record, a part, a piece or a fill.
+    /// Returns the key of a record, a part, a piece, a fill or an eviction.
     pub const fn key(&self) -> Option<&'a [u8]> {
         match self {
             Self::Record { record, .. } => Some(record.key),
             Self::Part { part, .. } => Some(part.key),
             Self::Piece { piece, .. } => Some(piece.key),
             Self::Fill { fill, .. } => Some(fill.key),
+            Self::Eviction { key, .. } => Some(key),
             _ => None,
         }
     }
@@ -166,6 +176,7 @@ impl<'a> FeedItem<'a> {
             | Self::Fill { slot, .. }
             | Self::Bid { slot, .. }
             | Self::Lack { slot, .. }
+            | Self::Eviction { slot, .. }
             | Self::SlotBegin { slot, .. }
             | Self::SlotSeen { slot, .. }
             | Self::SlotForgotten { slot, .. }

@@ -58,6 +58,7 @@ pub(super) struct Pass<'a> {
     scope: Scope,
     consumer: Origin,
     vocabulary: Vocabulary,
+    is_snapshot: bool,
     promise_limit: Time,
 }
 
@@ -78,7 +79,24 @@ impl Pass<'_> {
         let &Self { scope, consumer, vocabulary, now, promise_limit, .. } = self;
         let (matrix, own) = (&*self.matrix, self.store.origin().region());
         let (begun, piece) = (RefCell::default(), RefCell::default());
-        Context { matrix, scope, relay, slots, covers, own, consumer, vocabulary, now, promise_limit, begun, piece }
+        // A snapshot that has fallen behind the log would have to write all its slots again.
+        let is_mirror = scope == Scope::Everything && consumer.region() == own && !self.is_snapshot;
+        let tells_evictions = is_mirror && vocabulary == Vocabulary::All;
+        Context {
+            matrix,
+            scope,
+            relay,
+            slots,
+            covers,
+            own,
+            consumer,
+            vocabulary,
+            tells_evictions,
+            now,
+            promise_limit,
+            begun,
+            piece,
+        }
     }
 }
 
@@ -124,6 +142,7 @@ impl Feed {
             scope,
             consumer,
             vocabulary,
+            is_snapshot: self.is_snapshot,
             promise_limit,
         };
         // Sections are applied first, so they must not follow an item that concerns them.

@@ -9,22 +9,25 @@
 //! If the key is gone, it was forgotten before this reader had it, and the slot's floor has risen above it: the reader
 //! must go back to a scan of that slot. A reader that has dropped off the ring must do so for all slots of the stripe
 //! that have changed since; `lost` records what the ring no longer holds.
+//!
+//! An eviction may leave no entry, so the log keeps its key for the mirrors of this node.
 
-use std::{mem, ops::Range};
+use std::{collections::VecDeque, mem, ops::Range};
 
 use clock::{Origin, Stamp, Time};
 use node_protocol::slot::{SLOTS, Slot};
 
 use crate::{
     cpu,
+    limits::EVICTED_KEY_BYTES_PER_ITEM,
     progress::Seen,
     records::{Address, KeyHash},
 };
 
 /// A change: the key with this hash in this slot was given this stamp.
 ///
-/// An item has 16 bytes. Two bits above the slot number say what has changed. A flush is told from a reset by its
-/// hash.
+/// An item has 16 bytes. Two bits above the slot number say what has changed. A flush and an eviction are told from
+/// a reset by their hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Item {
     time: Time,
@@ -46,6 +49,8 @@ pub(crate) enum Subject {
     Regained(Address),
     /// This slot has changed in a way that only a whole scan shows.
     Reset(Slot),
+    /// A value of this slot was evicted. The log may still have [its key](Log::evicted_key).
+    Eviction(Slot),
 }
 
 impl Subject {
@@ -53,7 +58,7 @@ impl Subject {
     pub(crate) const fn address(self) -> Option<Address> {
         match self {
             Self::Key(at) | Self::Fill(at) | Self::Regained(at) => Some(at),
-            Self::Flush | Self::Reset(_) => None,
+            Self::Flush | Self::Reset(_) | Self::Eviction(_) => None,
         }
     }
 }
@@ -88,6 +93,10 @@ impl Item {
         Self { time: stamp.time, origin: stamp.origin, slot: slot.number() | RESET, hash: KeyHash::ZERO }
     }
 
+    pub(crate) const fn eviction(slot: Slot, stamp: Stamp) -> Self {
+        Self { hash: KeyHash::ONE, ..Self::reset(slot, stamp) }
+    }
+
     pub(crate) const fn stamp(&self) -> Stamp {
         Stamp { time: self.time, origin: self.origin }
     }
@@ -107,6 +116,7 @@ impl Item {
         match self.slot & !SLOT_MASK {
             KEY => Subject::Key(Address { slot, hash: self.hash }),
             REGAINED => Subject::Regained(Address { slot, hash: self.hash }),
+            RESET if self.hash == KeyHash::ONE => Subject::Eviction(slot),
             RESET => Subject::Reset(slot),
             _ => Subject::Fill(Address { slot, hash: self.hash }),
         }
@@ -147,13 +157,26 @@ pub(crate) struct Log {
     lost: Seen,
     /// The items before this number had other numbers when they were appended.
     renumbered: u64,
+    /// The keys of the latest evictions, with the positions of their items.
+    evicted: VecDeque<(LogPosition, Box<[u8]>)>,
+    evicted_bytes: usize,
 }
 
 impl Log {
     /// Creates an empty ring for `capacity` items, at least one. Memory is allocated as it fills.
     pub(crate) fn new(capacity: usize) -> Self {
-        let (capacity, lost) = (capacity.max(1), Seen::new());
-        Self { items: Vec::new(), capacity, capacity_max: capacity, oldest: 0, start: 0, lost, renumbered: 0 }
+        let capacity = capacity.max(1);
+        Self {
+            items: Vec::new(),
+            capacity,
+            capacity_max: capacity,
+            oldest: 0,
+            start: 0,
+            lost: Seen::new(),
+            renumbered: 0,
+            evicted: VecDeque::new(),
+            evicted_bytes: 0,
+        }
     }
 
     /// Lets the ring grow to no more than `capacity` items until it [has a reader](Self::note_reader).
@@ -185,6 +208,29 @@ impl Log {
         }
     }
 
+    /// Keeps the key of the eviction that was just appended. Drops the oldest keys beyond their
+    /// [limit](EVICTED_KEY_BYTES_PER_ITEM), and those of which the ring has dropped the items.
+    pub(crate) fn keep_evicted_key(&mut self, key: Box<[u8]>) {
+        let bytes = |key: &[u8]| key.len() + size_of::<(LogPosition, Box<[u8]>)>();
+        let (start, bytes_max) = (self.start(), self.capacity * EVICTED_KEY_BYTES_PER_ITEM);
+        self.evicted_bytes += bytes(&key);
+        self.evicted.push_back((self.end().previous(), key));
+        while let Some((_, key)) = self.evicted.pop_front_if(|(at, _)| *at < start || self.evicted_bytes > bytes_max) {
+            self.evicted_bytes -= bytes(&key);
+        }
+    }
+
+    /// Returns the key of the eviction at a position, unless it was dropped.
+    pub(crate) fn evicted_key(&self, position: LogPosition) -> Option<&[u8]> {
+        let index = self.evicted.binary_search_by_key(&position, |(at, _)| *at).ok()?;
+        Some(&self.evicted[index].1)
+    }
+
+    /// Returns whether a reader at this position is more than half of the ring behind.
+    pub(crate) fn is_gaining_on(&self, position: LogPosition) -> bool {
+        self.end().distance(position) > self.capacity as u64 / 2
+    }
+
     /// Returns the newest item in the ring.
     pub(crate) fn last(&self) -> Option<Item> {
         let newest = self.oldest.checked_sub(1).unwrap_or(self.items.len().wrapping_sub(1));
@@ -199,6 +245,7 @@ impl Log {
         let kept = older.iter().chain(newer).filter(|item| !gone(item.stamp())).copied().collect();
         (self.items, self.oldest, self.start) = (kept, 0, end.0);
         self.renumbered = self.end().0;
+        (self.evicted, self.evicted_bytes) = (VecDeque::new(), 0);
         let lowered = |(origin, time)| if gone(Stamp { time, origin }) { time.min(limit) } else { time };
         self.lost = self.lost.iter().map(|lost| (lost.0, lowered(lost))).collect();
     }
@@ -267,7 +314,7 @@ impl Log {
 
     /// Returns the bytes that the ring holds.
     pub(crate) fn bytes(&self) -> usize {
-        self.items.capacity() * size_of::<Item>()
+        self.items.capacity() * size_of::<Item>() + self.evicted_bytes
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use clock::Time;
+use clock::{Incarnation, Time};
 
 use super::Store;
 use crate::{
     eviction::Eviction,
     limits::{
         ENTRY_BYTES_MIN, EVICTION_SPARED_MAX, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE, PURGE_STEPS_MAX,
-        PURGED_LEAVES_PER_HOLD,
+        PURGED_LEAVES_PER_HOLD, REPLICA_MARGIN_SHARE,
     },
     settings::Usage,
     stripe_set::StripeSet,
@@ -92,6 +92,8 @@ impl Store {
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
         self.sweep_flushed_down_to(limit);
         self.forget_excess_removals();
+        let is_replica = self.origin().incarnation() == Incarnation::UNBORN;
+        let limit = if is_replica { limit + limit / REPLICA_MARGIN_SHARE } else { limit };
         if self.order.begins(self.settings.policy_version.load(Relaxed)) {
             // Queues with only a few of the present values would evict the newest, and adapt their sizes to that.
             (0..self.stripes()).for_each(|index| _ = self.lock(index).tend_queues());

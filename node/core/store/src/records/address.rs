@@ -13,6 +13,7 @@ pub struct KeyHash(u32);
 
 impl KeyHash {
     pub(crate) const ZERO: Self = Self(0);
+    pub(crate) const ONE: Self = Self(1);
     pub(crate) const MAX: Self = Self(u32::MAX);
 
     #[inline]

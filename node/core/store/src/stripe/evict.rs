@@ -1,7 +1,10 @@
-//! Drops the values that [eviction](crate::eviction) chooses.
+//! Drops the values that [eviction](crate::eviction) chooses, and tells the mirrors of this node.
+//!
+//! Finality: a primary evicts a key, so a client's `SET XX` or `GETDEL` finds nothing to change. A replica that had
+//! kept the key would serve the old value after its promotion.
 
-use clock::Time;
-use node_protocol::slot::SLOTS;
+use clock::{Incarnation, Stamp, Time};
+use node_protocol::slot::{SLOTS, Slot};
 
 use super::{Stripe, collections::number_in};
 use crate::{
@@ -9,7 +12,7 @@ use crate::{
     events::Class,
     eviction::{Eviction, Evictor, Values},
     limits::EVICTIONS_PER_HOLD,
-    memory::{Entry, Handle},
+    memory::{Entry, Handle, Item},
     records::{Address, Expiry, Kind},
     settings::Usage,
 };
@@ -74,7 +77,7 @@ impl Stripe {
             if self.settings.usage() != Usage::Queues {
                 self.evictor.note_eviction(self.heap.block_size(handle), now, &self.settings);
             }
-            self.evict(at, handle);
+            self.evict(at, handle, now);
         }
         self.publish();
         choice.err().unwrap_or(Eviction::Dropped)
@@ -116,10 +119,51 @@ impl Stripe {
     /// Drops the value of a key as if the policy had chosen it. Returns whether there was one.
     #[cfg(feature = "sabotage")]
     pub fn evict_key(&mut self, at: Address, key: &[u8], now: Time) -> bool {
-        self.find_value(at, key, now).map(|handle| self.evict(at, handle)).is_some()
+        self.find_value(at, key, now).map(|handle| self.evict(at, handle, now)).is_some()
     }
 
-    fn evict(&mut self, at: Address, handle: Handle) {
+    fn evict(&mut self, at: Address, handle: Handle, now: Time) {
+        if self.origin().incarnation() == Incarnation::UNBORN {
+            self.resends.note_differing(at.slot);
+        } else if !self.knowledge.owns_all() {
+            let stamp = self.knowledge.hlc.issue(now, Time::ZERO);
+            self.log_eviction(at.slot, Entry::at(&self.heap, handle).key().into(), stamp);
+        }
+        self.drop_evicted(at, handle);
+    }
+
+    /// Drops the value and the fill of a key that the original of this mirror has evicted, at this stamp.
+    pub(crate) fn mirror_eviction(&mut self, at: Address, key: &[u8], stamp: Stamp, now: Time) {
+        self.drop_flushed(at);
+        self.held_fill(at, key).into_iter().for_each(|fill| self.drop_evicted(at, fill));
+        let value = self.find(at, key).filter(|held| Entry::at(&self.heap, *held).kind() == Kind::Value);
+        value.into_iter().for_each(|value| self.drop_evicted(at, value));
+        // The replicas of a slot's new owner get its own watermarks, and not those of the giver.
+        let is_replica = self.origin().incarnation() == Incarnation::UNBORN;
+        let stamp = if is_replica { stamp } else { self.knowledge.hlc.issue(now, Time::ZERO) };
+        self.log_eviction(at.slot, key.into(), stamp);
+    }
+
+    fn log_eviction(&mut self, slot: Slot, key: Box<[u8]>, stamp: Stamp) {
+        self.note_evicted_until(slot, stamp.time);
+        self.append(Item::eviction(slot, stamp));
+        self.log.keep_evicted_key(key);
+        let table = self.table_mut(slot);
+        table.newest = table.newest.max(stamp.time);
+    }
+
+    /// Notes that a mirror which has not seen this time may hold values of a slot that were evicted here.
+    pub(super) fn note_evicted_until(&mut self, slot: Slot, time: Time) {
+        let table = self.table_mut(slot);
+        table.evicted_until = table.evicted_until.max(time);
+    }
+
+    /// Returns whether a key has a value or a fill, even an expired one.
+    pub(crate) fn holds_value(&self, slot: Slot, key: &[u8]) -> bool {
+        self.entries_at(self.address(slot, key)).any(|held| held.kind() == Kind::Value && held.key() == key)
+    }
+
+    fn drop_evicted(&mut self, at: Address, handle: Handle) {
         self.counters.evicted += 1;
         self.table_mut(at.slot).has_early_drops = true;
         self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));

@@ -6,7 +6,7 @@
 //! come. The caller limits how many entries a sweep visits. Values that it does not reach remain misses and are dropped
 //! in a later round.
 //!
-//! Expiry is local, like eviction: every region does it by its own clock, and nothing is sent.
+//! Expiry is local: every node does it by its own clock, and nothing is sent.
 //!
 //! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
 //! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value

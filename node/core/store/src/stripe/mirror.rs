@@ -65,7 +65,8 @@ impl Stripe {
             return Ok(Outcome::Stale);
         }
         if let Some(held) = found.take_if(|held| self.is_forgotten_by(&arrival, Entry::at(&self.heap, *held))) {
-            // A collection that has expired is no loss.
+            // A collection that has expired ends by its expiry. If it were only forgotten, its members would count as
+            // lost.
             self.drop_if_expired(at, held, now);
             self.find(at, key).into_iter().for_each(|held| self.drop_forgotten(at, held, !content.ends_only_seen));
         }
@@ -98,8 +99,14 @@ impl Stripe {
         };
         let unsent = self.handles_where(slot, is_unsent);
         self.remove_lives(slot, &unsent, floor);
+        // Finality: this node misses evictions, gets the slot whole, and is promoted. Another replica that is behind
+        // this copy may have missed them too.
+        let copied = seen.iter().map(|(_, time)| time).max().unwrap_or_default();
+        if floor > Stamp::ZERO {
+            self.note_evicted_until(slot, copied);
+        }
         if self.fills.are_used() {
-            self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
+            self.note_fills_dropped(slot, copied);
         }
         self.note_lost_at_source(slot, end, forgotten.lost.min(floor.time));
         // Agreement: a move starts again, and brings a value of which the replicas have kept the marker.

@@ -386,7 +386,7 @@ impl Stripe {
         Ok(())
     }
 
-    /// Replaces a value by a marker. Nothing is logged: dropping a value concerns this region alone.
+    /// Replaces a value by a marker. No write is logged: dropping a value concerns this region alone.
     pub(super) fn become_marker(&mut self, at: Address, handle: Handle, marker: &Record<'_>) {
         // A marker is smaller than the value. If the heap had no block for it, the value would stay, which is safe.
         if let Ok(marker) = self.replace(at, handle, |heap| entry::replace(heap, handle, marker, 0)) {

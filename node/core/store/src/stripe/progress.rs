@@ -76,7 +76,7 @@ impl Stripe {
         let table = self.table_mut(slot);
         table.floor = Stamp::ZERO;
         table.has_early_drops |= had_entries;
-        (table.newest, table.flushed, table.differs_until) = (Time::ZERO, Time::ZERO, Time::ZERO);
+        [table.newest, table.flushed, table.differs_until, table.evicted_until] = [Time::ZERO; 4];
         self.publish();
     }
 

@@ -98,7 +98,8 @@ impl Stripe {
         self.fills.tokens = Default::default();
         for slot in self.slots_ahead(horizon) {
             self.drop_fills(slot);
-            self.table_mut(slot).differs_until = Time::ZERO;
+            let table = self.table_mut(slot);
+            (table.differs_until, table.evicted_until) = (Time::ZERO, Time::ZERO);
         }
     }
 

@@ -30,7 +30,8 @@ impl World {
                     (Some((.., expires)), None) => self.has_passed_at(replica, *expires),
                     _ => false,
                 };
-                let is_evicted = region.evicts() && (found.is_none() || held.is_none());
+                // A replica that exceeds its margin evicts more than its primary.
+                let is_evicted = region.evicts() && found.is_none();
                 if found != held && !has_expired && !is_evicted {
                     let id = region.make.id;
                     return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));

@@ -213,7 +213,7 @@ impl Intake {
                 let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
                 let takes_additions = !(is_full || item.slot().is_some_and(|slot| self.behind.contains(slot)))
                     || item.key().is_some_and(|key| stripe.is_evictable(key));
-                // Another region's fill is only a favour.
+                // Without room, another region's fill is dropped: a reader here can compute the value itself.
                 if has_room && takes_additions
                     || self.source != Source::Region
                     || !matches!(item, FeedItem::Fill { .. })
@@ -297,13 +297,16 @@ impl Intake {
         }
     }
 
-    /// Processes an item of one slot that changes no key.
+    /// Processes an item of one slot that brings no write.
     #[inline(never)]
     fn take_of_slot(&mut self, store: &Store, stripe: &mut Stripe, item: &FeedItem<'_>, now: Now) {
         match item {
             FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
             FeedItem::Lack { slot, key, stamp } if self.source == Source::Original => {
                 stripe.ask_for(*slot, key, *stamp, now.wall);
+            }
+            FeedItem::Eviction { slot, key, stamp } if self.is_mirror() => {
+                stripe.mirror_eviction(stripe.address(*slot, key), key, *stamp, now.wall);
             }
             FeedItem::SlotBegin { slot, whole } => {
                 self.whole.remove(slot);

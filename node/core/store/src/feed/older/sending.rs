@@ -14,7 +14,7 @@ pub enum Vocabulary {
     Parts,
     /// Also collections, flushes of one database, and what the sender has seen or forgotten in a slot.
     Collections,
-    /// Also traces, and remainders of collections.
+    /// Also traces, evictions, and remainders of collections.
     All,
 }
 
@@ -51,7 +51,7 @@ impl Vocabulary {
             | FeedItem::Owed { .. }
             | FeedItem::SlotSeen { .. }
             | FeedItem::SlotForgotten { .. } => Self::Collections,
-            FeedItem::SlotTraces { .. } => Self::All,
+            FeedItem::SlotTraces { .. } | FeedItem::Eviction { .. } => Self::All,
         }
     }
 }

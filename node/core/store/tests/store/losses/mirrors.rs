@@ -1,7 +1,7 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
 use node_protocol::slot::SlotSet;
-use node_store::{Feed, Scope, Store};
+use node_store::{EvictionPolicy, Feed, Scope, Store};
 
 use super::{Link, evict, members, node, replica_among, run, settle, tend};
 use crate::support::{
@@ -43,8 +43,7 @@ fn removal_from_a_key_that_only_the_primary_has_evicted_outlasts_a_failover() {
         ["HSET {t}k ada 1 eve 2", "HDEL {t}k eve", "HEXISTS {t}k eve"],
         ["ZADD {t}k 1 ada 2 eve", "ZREM {t}k eve", "ZCOUNT {t}k 2 2"],
     ] {
-        let primary = &node(1, 1, 100);
-        primary.set_owned(SlotSet::all(), 1);
+        let primary = &primary_among(1, 100);
         let replica = &replica_among(primary, 1);
         let mut feed = Link::new(primary, replica, 0);
         run(primary, add, 1);
@@ -53,9 +52,123 @@ fn removal_from_a_key_that_only_the_primary_has_evicted_outlasts_a_failover() {
         evict(primary, "{t}k", 600_000);
         run(primary, remove, 600_001);
         feed.flow(600_001);
-        replica.begin_incarnation(origin(1, 1), at_ms(600_002).wall, at_ms(600_002).wall);
+        promote(replica, 600_002);
         assert_eq!(run(replica, ask, 600_003), [":0"], "{remove}");
     }
+}
+
+/// Writes of each type to `{t}k`.
+const WRITES: [&str; 5] = ["SET {t}k v", "INCR {t}k", "SETBIT {t}k 3 1", "SADD {t}k a b", "RPUSH {t}k a b"];
+
+/// Returns a primary in a cluster, among so many regions.
+fn primary_among(regions: u8, log_records: usize) -> Store {
+    let primary = node(1, regions, log_records);
+    primary.set_owned(SlotSet::all(), 1);
+    primary
+}
+
+fn promote(replica: &Store, ms: u64) {
+    replica.begin_incarnation(origin(1, 1), at_ms(ms).wall, at_ms(ms).wall);
+}
+
+#[test]
+fn replica_drops_what_its_primary_evicts_without_a_scan() {
+    for (write, regions) in WRITES.into_iter().flat_map(|write| [(write, 1), (write, 2)]) {
+        let primary = &primary_among(regions, 100);
+        let replica = &replica_among(primary, regions);
+        let mut feed = Link::new(primary, replica, 0);
+        [write, "SET {t}other v"].iter().for_each(|line| _ = run(primary, line, 1));
+        feed.flow(1);
+        tend(primary, 600_000);
+        let scanned = feed.feed.slots_scanned();
+        evict(primary, "{t}k", 600_000);
+        feed.flow(600_001);
+        assert_eq!(feed.feed.slots_scanned(), scanned, "{write}");
+        promote(replica, 600_002);
+        assert_eq!(["k", "other"].map(|key| run(replica, &format!("EXISTS {{t}}{key}"), 600_003)), [[":0"], [":1"]]);
+    }
+}
+
+#[test]
+fn replica_drops_an_evicted_key_that_the_log_no_longer_names() {
+    // With a long key only the key is dropped from the log, and with later writes the item too.
+    for (key, later) in [(format!("{{t}}{}", "k".repeat(5_000)), 0), ("{t}k".to_owned(), 200)] {
+        let primary = &primary_among(1, 100);
+        let replica = &replica_among(primary, 1);
+        let mut feed = Link::new(primary, replica, 0);
+        run(primary, &format!("SET {key} v"), 1);
+        feed.flow(1);
+        tend(primary, 600_000);
+        feed.flow(600_000);
+        evict(primary, &key, 600_001);
+        (0..later).for_each(|number| _ = run(primary, &format!("SET {{t}}other {number}"), 600_002));
+        feed.flow(600_003);
+        assert_eq!(run(replica, &format!("EXISTS {key}"), 600_003), [":0"], "{later} later writes");
+    }
+}
+
+#[test]
+fn promoted_replica_passes_on_an_eviction_that_another_replica_has_missed() {
+    for is_whole in [false, true] {
+        let primary = &primary_among(1, 100);
+        let [next, other] = &[(); 2].map(|()| replica_among(primary, 1));
+        run(primary, "SET {t}k v", 1);
+        let mut feeds = [next, other].map(|replica| Link::new(primary, replica, 2));
+        feeds.iter_mut().for_each(|feed| feed.flow(2));
+        tend(primary, 600_000);
+        feeds.iter_mut().for_each(|feed| feed.flow(600_000));
+        evict(primary, "{t}k", 600_001);
+        (0..200).filter(|_| is_whole).for_each(|_| _ = run(primary, "SET {t}other v", 600_002));
+        feeds[0].flow(600_003);
+        promote(next, 600_004);
+        other.follow(next.origin(), at_ms(600_004).wall);
+        Link::new(next, other, 600_005).flow(600_005);
+        assert_eq!(run(other, "EXISTS {t}k", 600_006), [":0"], "whole: {is_whole}");
+    }
+}
+
+#[test]
+fn eviction_ends_no_later_write_at_a_replica() {
+    for write in WRITES {
+        let primary = &primary_among(1, 100);
+        let replica = &replica_among(primary, 1);
+        let mut feed = Link::new(primary, replica, 0);
+        run(primary, write, 1);
+        feed.flow(1);
+        tend(primary, 600_000);
+        evict(primary, "{t}k", 600_000);
+        run(primary, write, 600_001);
+        feed.flow(600_002);
+        let [ours, theirs] = [primary, replica].map(|store| run(store, "DUMP {t}k", 600_003));
+        assert_eq!((run(replica, "EXISTS {t}k", 600_003), theirs), (vec![":1".to_owned()], ours), "{write}");
+    }
+}
+
+#[test]
+fn replica_with_the_same_limit_holds_the_keys_that_its_primary_has_kept() {
+    let primary = &primary_among(1, 10_000);
+    let replica = &replica_among(primary, 1);
+    for store in [primary, replica] {
+        store.settings().set_policy(EvictionPolicy::AllKeysLru);
+        store.settings().set_limits(1 << 40, 1 << 20);
+    }
+    let mut feed = Link::new(primary, replica, 0);
+    let keys: Vec<_> = (0..4_000).map(|number| format!("{{t}}{number}")).collect();
+    for (ms, key) in (1..).map(|step| 1_000 * step).zip(&keys) {
+        primary.make_room(at_ms(ms).wall).expect("there is enough to drop");
+        run(primary, &format!("SET {key} {}", "v".repeat(900)), ms);
+        // Only the primary knows that the first keys are in use.
+        run(primary, &format!("GET {}", keys[(ms / 1_000 % 50) as usize]), ms);
+        feed.flow(ms);
+        [primary, replica].iter().for_each(|store| tend(store, ms));
+    }
+    let held = |store| keys.iter().filter(|key| read(store, key.as_bytes(), 4_000_001).is_some()).count();
+    let differs = |key: &&String| {
+        let [ours, theirs] = [primary, replica].map(|store| read(store, key.as_bytes(), 4_000_001));
+        ours != theirs
+    };
+    assert!(held(primary) < keys.len() / 2);
+    assert_eq!(keys.iter().find(differs), None);
 }
 
 #[test]

@@ -230,7 +230,8 @@ impl Parcel {
         let latest = match self.item() {
             FeedItem::Flush { flush: Flush { stamp, .. }, .. }
             | FeedItem::Bid { stamp, .. }
-            | FeedItem::Lack { stamp, .. } => stamp.time,
+            | FeedItem::Lack { stamp, .. }
+            | FeedItem::Eviction { stamp, .. } => stamp.time,
             FeedItem::SlotEnd { floor, seen, .. } => latest_of(&seen).max(floor.unwrap_or(Stamp::ZERO).time),
             FeedItem::SlotSeen { seen, .. }
             | FeedItem::SlotForgotten { forgotten: Forgotten { latest: seen, .. }, .. } => latest_of(&seen),
