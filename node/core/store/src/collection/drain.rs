@@ -61,11 +61,13 @@ impl Collection {
 
     /// Returns the stamp up to which a drain ends nothing that is not here.
     fn cleared_by_drain(&self, stamp: Stamp, arrived: Time) -> Stamp {
-        // A cell may have grown at its primary, and a remainder has not shown its older part.
+        // A write stays: `cleared` must end nothing that the client has not read. A share may have grown at its primary
+        // since its last stamp here, and the readers of a remainder have not got its older part.
         let settled = arrived.min(just_before(self.members.oldest_counted().min(stamp.time)));
         let cleared =
             if settled == Time::ZERO || self.head.is_partial() { Stamp::ZERO } else { Stamp::last_at(settled) };
-        // Only a trim stands for the entries that it has ended, and only a base for the writes before it.
+        // Finality: a trim has ended older entries, and a base has replaced older writes. If the drain only removed the
+        // trim or the base, those could arrive again.
         cleared.max(latest_trim(self.members.view())).max(self.head.base).min(just_under(stamp))
     }
 

@@ -136,12 +136,14 @@ impl Head {
         if piece.extent == Extent::Changes && sent.named == self.named && self.named > self.cleared {
             return false;
         }
-        // A long list loses its oldest writes, and a fold names a creation.
+        // The original names all its writes and its creation, with two exceptions: a full `latest` drops its oldest
+        // writes, and a fold here names a creation that the original does not.
         let is_unknown = |write: Stamp| write > ended && write.origin != own && !sent.latest.covers(write);
         let has_unknown_write = sent.latest.0.len() < COLLECTION_ORIGINS_MAX && self.latest.iter().any(is_unknown);
         let has_unknown_creation = self.named > sent.named.max(ended) && self.base == Stamp::ZERO;
         let has_unknown_delete = self.cleared > sent.cleared && sent.named > self.greatest() && piece.is_all();
-        // A staged copy is later than the changes that have waited for it.
+        // A write stays: changes wait for a staged copy, and are applied after it. They name fewer writes than the copy
+        // has brought, although nothing was forgotten.
         (has_unknown_write || has_unknown_creation) && self.copied.is_none() || has_unknown_delete
     }
 
@@ -150,7 +152,8 @@ impl Head {
     fn mirrored(&self, piece: &Content<'_>, range: Option<Range<'_>>) -> Self {
         let mut head = Self { late: self.late, is_queued: self.is_queued, ..piece.head.clone() };
         head.resent = head.resent.max(self.resent);
-        // Only the piece that completes a creation names it. An original that waits for one names none.
+        // Most pieces leave out `born`, so the mirror keeps its own. It gives that up if the original is itself waiting
+        // for a creation.
         if head.born == Stamp::ZERO && (piece.can_vouch() || head.is_lacking()) {
             head.born = self.born;
         }

@@ -129,7 +129,7 @@ impl Collection {
             return false;
         }
         let dropped = head.missing().max(head.dropped_by(sent));
-        // Readers must not get less here than at the source.
+        // Agreement: a remainder that leaves out more than the source's must still have all members of the source's.
         let has_no_older = || piece.leaf.members().all(|member| member.oldest().time > dropped);
         let has_all = || piece.begins_copy() && has_no_older() && !self.members.view().is_empty();
         let joins = (dropped == sent.dropped || dropped <= settled && has_all())
@@ -161,7 +161,8 @@ impl Collection {
         // The source names this node's `resent`, so it has got the answer already. If it could not take that copy, it
         // asks for another one itself.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
-        // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
+        // Agreement: two remainders of the same time can differ, since an eviction keeps the expiry and whole sums. The
+        // one with more answers.
         let lacks_more = || {
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
             is_level && (has_expiry || self.has_older_terms_than(piece))
@@ -236,7 +237,7 @@ impl Collection {
         if !members.view().has_change(Time::ZERO, |member| member.oldest().time <= time && !is_drained(member)) {
             return None;
         }
-        // A share cannot be split.
+        // A share that reaches across the time cannot be split, so all up to its last increment goes.
         Some(members.last_across(time).unwrap_or(time))
     }
 

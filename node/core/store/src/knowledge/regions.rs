@@ -55,7 +55,7 @@ impl Knowledge {
     /// which no delete here has ended.
     fn awaits_refill(&self, slot: Slot) -> bool {
         let peers = self.settings.former_peers() | self.settings.peers();
-        // The base also rises while no peer is heard.
+        // The base rises even while no peer is heard, so only a time above it shows that a peer was.
         let is_unheard = |peer| {
             self.absent.at(slot, all_of(peer)) == Time::ZERO
                 && self.seen.least_of_regions(slot, bit(peer)) <= self.seen.at(slot, self.rest())

@@ -110,14 +110,16 @@ impl Knowledge {
     pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
         let (listed, own) = (self.seen.of(slot), self.origin());
         let mut seen = listed.clone();
-        // This covers the last records of incarnations that were cut short, for which no watermark ever comes.
+        // No watermark ever comes for the last records of a failed primary. They count as seen once all regions have
+        // exchanged them.
         seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
         // An origin sends the records of its predecessors before its own watermark.
         listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
         self.known(slot).absent().for_each(|(region, time)| seen.advance(all_of(region), time));
         if own.incarnation() != Incarnation::UNBORN {
             seen.advance(own, self.hlc.last());
-            // Another region has sent what it has of this region's earlier incarnations.
+            // Another region has been heard since this incarnation began. Before its watermark, it has returned what it
+            // had of the earlier ones.
             if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
                 seen.advance(all_of(own.region()), self.hlc.last());
             }

@@ -82,7 +82,8 @@ impl Knowledge {
         } else {
             return untraced;
         };
-        // An emptied collection has lost nothing, so it need not be hidden when other members arrive.
+        // A write stays: a collection that has only run empty has lost no write. If it counted as lost, the members
+        // that arrive later would be hidden.
         let lost =
             if traces.has_end_by(key, [writers; 2]) || traces.has_loss(key) { floor.lost() } else { untraced.lost };
         let Untraced { stamp, early, .. } = floor.untraced();

@@ -37,7 +37,7 @@ impl Stripe {
             || head.cleared == Stamp::last_at(head.cleared.time)
             || head.lacks.iter().any(|lacked| unsent.has(lacked))
             || entry.kind() == Kind::Tombstone && head.resent.time > unsent.after;
-        // A stream removes by trims, and patches cannot be removed.
+        // Traces cannot describe a trim of a stream, nor a patch.
         !(may_end_more || shape == Shape::Stream || shape.is_patched())
     }
 
@@ -67,7 +67,7 @@ impl Stripe {
         let mut room = Some(self.settings.traced_members_max());
         stored.visit_ended(unsent, |name, writers, is_live| {
             traces.extend(key.of_member(name, writers));
-            // The only member of a counter stands for all of it.
+            // A counter has a single member, so its trace would be that of the whole key.
             room = room.and_then(|room| room.checked_sub(is_live.into())).filter(|_| !shape.is_string());
             room.is_some()
         });

@@ -83,7 +83,8 @@ impl Stripe {
         }
         self.graveyard.take_in(at, stamp);
         self.publish();
-        // The same change may go on with a key that it has deleted.
+        // The entry that was just buried is spared: its script or transaction may write the key again, under the same
+        // stamp.
         let spared = Some(stamp).filter(|_| self.settings.tombstone_bytes_max() > 0);
         let is_due = |stripe: &Self, grave| {
             let newest = stripe.buried(grave).map(|it| Entry::at(&stripe.heap, it).newest());
@@ -184,7 +185,7 @@ impl Stripe {
         let listed = self.knowledge.to_list(slot, held.key(), stamp, lost > Time::ZERO);
         self.remove(slot, hash, handle);
         if is_flushed {
-            // The stamp of the flush stands in for it.
+            // The flush ends all that this entry has ended, so the floor need not rise.
             return;
         }
         if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
@@ -229,14 +230,15 @@ impl Stripe {
             return match head.end() {
                 _ if early => newest,
                 Some(end) if head.written() <= end && end.time <= frontier => Time::ZERO,
-                // The floor stands for its removals.
+                // Only the missing writes and the expiry are lost. The floor covers the removed members.
                 _ if stored.view().is_empty() && head.is_lacking() => {
                     head.missing().max(head.expiry_since().max(head.extended).time)
                 }
                 _ => newest,
             };
         }
-        // A string may be what a counter has begun with in other regions.
+        // Agreement: this node forgets a string, another region increments it, and the counter arrives. Unless the
+        // string counts as lost, this node would serve the counter without it.
         let is_shared = self.prefixes.rule(held.key()).shares_values_with(self.origin().region());
         let has_expired = held.expiry().is_some_and(|expiry| expiry.has_passed(frontier.unix_ms()));
         if is_shared && self.settings.has_known_peers() && !has_expired { newest } else { Time::ZERO }

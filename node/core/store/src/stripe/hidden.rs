@@ -59,7 +59,7 @@ impl Stripe {
         let unsent = (!self.lacks.has_asked_all(slot, &key)).then(|| self.unsent_in(slot));
         let mut open = self.open(slot, &key, Some(handle));
         if unsent.is_some_and(|unsent| open.collection.would_drop(unsent, open.collection.head.missing())) {
-            // The end of its lack buries the entry again.
+            // The entry leaves the graveyard. `end_lack` puts it back.
             self.leave_open(open);
             return true;
         }

@@ -28,7 +28,8 @@ impl Stripe {
         let Change::Expiry(expiry) = part.change;
         let has_expired = expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
         let held = self.find(at, part.key).map(|handle| Entry::at(&self.heap, handle));
-        // A life under another name has to learn even of an expiry that has passed.
+        // An older region may have sent this life under a later stamp. That value has to end even if the new expiry has
+        // passed.
         let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
         let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.origin().region());
         if is_due && self.is_lacking(held, part.life, part.stamp) && is_wanted() {
@@ -41,7 +42,8 @@ impl Stripe {
     /// piece that names a lack counts as a marker.
     pub(crate) fn note_marker(&mut self, slot: Slot, key: &[u8], stamp: Stamp, sender: RegionId, now: Time) {
         let (rule, own) = (self.prefixes.rule(key), self.origin().region());
-        // Inside a region that evicts, most markers are of its own evictions.
+        // A marker from this region's own primary most likely stands for its eviction, if the region evicts. Fetching
+        // that value would undo the eviction.
         let passing_on = sender != stamp.origin.region() && (sender != own || self.counters.evicted == 0);
         let has_third = sender != own && self.settings.peers() & !bit(sender) != 0;
         if rule.lists(own) || (passing_on || has_third) && rule.shares_values_with(own) {
@@ -161,7 +163,7 @@ impl Stripe {
         self.find(at, name).into_iter().for_each(|handle| _ = self.stop_hiding(*slot, handle));
         let Some(Due { life, part, is_spent }) = self.lacks.due(key, began, now) else { return false };
         if self.lacks.has_asked_all(*slot, name) {
-            // Beside a dead region, the frontier would never end the wait.
+            // A write stays: a dead region stops the frontier, so the wait has to end when all regions were asked.
             self.find(at, name).into_iter().for_each(|handle| _ = self.stop_waiting(*slot, handle));
         }
         let held = self.find(at, name).map(|handle| Entry::at(&self.heap, handle));

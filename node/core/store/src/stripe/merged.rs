@@ -61,7 +61,7 @@ impl Stripe {
             && collection.join_remainder(content, self.settings.frontier())
         {
             (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
-            // A region that has the older part sends it when it learns of the remainder.
+            // Agreement: the other regions get this remainder, so that one with the older part answers.
             let head = &collection.head;
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
@@ -155,7 +155,8 @@ impl Stripe {
             held.time <= self.settings.frontier() || self.knowledge.is_newcomer(at.slot, sent.origin.region())
         };
         let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
-        // A replica may return a removal that was forgotten here, after a newcomer's older member has come.
+        // Agreement: a removal is forgotten, a newcomer's older member arrives, and a replica returns the removal. The
+        // other regions would keep the member.
         let is_returned = sender.source == Source::Replica && merged.has_ended_again;
         if sender.source == Source::Region && (has_ended_old || merged.is_missed) || is_returned {
             collection.resend(self.issue_correction(at, &collection.head));
@@ -242,7 +243,7 @@ impl Stripe {
             let is_forgotten = !content.ends_only_seen && sent.gone > Stamp::ZERO;
             let is_doubt = (has_doubted || is_lost && is_forgotten) && !has_passed(before.expiry, now);
             let is_evicted = is_lacking && merged.has_new_lack && !sent.lacks.0.is_empty() || is_lost && !is_forgotten;
-            // What neither end has served is a miss for another reason.
+            // A refusal counts only if one of the two ends has served the collection.
             let was_served = before.was_value || !is_lacking || content.can_vouch();
             self.counters.refused_news += u64::from(merged.has_refused && was_served && !has_passed(sent.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_doubt && before.was_value);

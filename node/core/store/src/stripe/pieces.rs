@@ -57,7 +57,8 @@ impl Stripe {
         let sent = &first.head;
         let is_replaced = match held.and_then(|held| self.stored(held)).map(|stored| stored.head()) {
             Some(head) => {
-                // A forgotten delete may lie between the two creations.
+                // A forgotten delete may lie between the held creation and the sent one. Readers must not get members
+                // of both.
                 let is_awaited = head.born < sent.named && !self.knowledge.has_seen(slot, sent.named);
                 let may_be_anew = is_awaited && head.cleared < head.born && head.born <= sent.gone;
                 sent.cleared > head.cleared
@@ -108,7 +109,8 @@ impl Stripe {
         if collection.head.gone > before.gone {
             let is_behind = sender.told.is_none() && facts.is_behind(collection.head.gone.time);
             self.note_raised_floor(&arrival, collection.head.gone, is_behind);
-            // The floor of a copy with more pieces needs its traces before the slot ends.
+            // Finality: the first piece raises `gone`, and a third region sends a removed member before the slot ends.
+            // Only the traces show that the member was removed.
             let told = sender.told.filter(|_| merged.is_copying);
             if told.is_some_and(|told| self.knowledge.inherit_traces(at.slot, told, 0)) {
                 self.log_reset(at.slot);
@@ -174,7 +176,8 @@ impl Stripe {
                 }
             }
         }
-        // An entry without any member says no more than the floor. A repeated piece may have made it.
+        // A write stays: a repeated piece may leave an entry without any member. It counts as absent, since it does not
+        // show that nothing was dropped.
         let is_void = found.is_none() || members.view().is_empty() && members.removed() == 0 && !head.is_partial();
         // A rule lists this region for the key. A region that is not listed gets only markers, and may have passed on a
         // watermark without the members.
@@ -329,7 +332,7 @@ impl Stripe {
             match (is_marker, is_withheld) {
                 (false, _) => collection.clear(stamp),
                 (true, true) if stamp > collection.head.cleared => collection.drop_members(),
-                // It is unknown what the write has done.
+                // A marker does not say what its write has done, so that write is missing.
                 (true, _) => collection.head.lack(stamp),
             }
             lacked = Some(collection.head.top).filter(|_| collection.head.is_lacking() && !is_withheld);
@@ -353,7 +356,8 @@ impl Stripe {
     ) {
         let held = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle)));
         let Some((shape, head)) = held.map(|stored| (stored.shape(), stored.head().into_owned())) else { return };
-        // A third region may still hold what the source has only evicted.
+        // A write stays: the source may only have evicted these members, and a third region may still hold them. So
+        // they are dropped and fetched, and not removed.
         if is_lost && self.settings.peers().count_ones() > 1 {
             // A write stays: under a higher floor, the later writes that the source has evicted would pass for removed.
             self.drop_older(at, key, until, WholeEnd { floor: end.floor.min(Stamp::last_at(until)), ..end });
@@ -376,7 +380,7 @@ impl Stripe {
         now: Time,
     ) {
         if self.apply_content(at, key, copy, None, sender, now).is_err() {
-            // The heap is full. Members that may be deleted must not stay.
+            // Finality: the heap has no room for the result, and members that may be deleted must not stay.
             self.find(at, key).into_iter().for_each(|handle| self.forget(at.slot, handle));
         }
     }
@@ -424,14 +428,15 @@ impl Stripe {
         let (mut has_changed, fetches) = (false, self.settings.takes_remainders(end.now));
         self.change_collection(at, key, |collection: &mut Collection| {
             match stamp {
-                // A region that has the lost writes finds them missing in this copy, and sends its own.
+                // Agreement: a region that has the lost writes finds them missing in this copy, and sends its own.
                 Some(stamp) if doubt == Time::ZERO && (has_older || !fetches) => collection.resend(stamp),
                 Some(stamp) => collection.begin_anew(lost, stamp, fetches),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),
             }
             if doubt > Time::ZERO && collection.head.is_partial() {
-                // Other regions may hold the part that is missing here.
+                // Finality: another region may send the missing part, with members that the source has deleted. The
+                // floor keeps those out.
                 collection.head.gone = collection.head.gone.max(end.floor);
             }
             has_changed = collection.head != before;

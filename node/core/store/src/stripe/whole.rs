@@ -178,7 +178,7 @@ impl Stripe {
         if (doubts.records > Time::ZERO || is_refilled) && !may_wait {
             let before = self.knowledge.forgotten(slot);
             self.knowledge.inherit(slot, forgotten, floor.time);
-            // A region that gets the source's records through this node has the same doubt.
+            // Finality: a region that gets the source's records through this node has missed the same deletes.
             has_changed |= self.knowledge.forgotten(slot) != before;
             match end.told {
                 Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, unseen[0]),
@@ -187,7 +187,7 @@ impl Stripe {
             has_changed |= self.inherit_floor(slot, floor);
         }
         if has_changed {
-            // A consumer that follows this node in everything must drop those records as well.
+            // Agreement: mirrors, and the regions that this node relays to, have to drop the same records.
             self.log_reset(slot);
         }
     }
@@ -258,7 +258,8 @@ impl Stripe {
             }
             rule if rule.is_withheld() => doubts.withheld,
             _ if entry.is_fill() || entry.is_collection() => doubts.fills,
-            // A value that the source has had is sent, or its marker, unless something has ended it.
+            // Finality: the source sends each value that it has had, or its marker, unless something has ended it. So
+            // this region's own values get no milder doubt.
             _ if entry.kind() == Kind::Value => others.records.min(judge.limit(entry.key(), region)),
             _ => doubts.records.min(judge.limit(entry.key(), region)),
         }
@@ -301,7 +302,7 @@ impl Stripe {
                 // Finality: this node drops the record, and a third region still holds an older value of the key. That
                 // region may have seen all that the source has forgotten, so it needs a trace from here.
                 if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
-                    // Other regions may still hold what is dropped here, whatever they have confirmed.
+                    // The trace is unconfirmed: other regions may still hold the record, whatever they have reported.
                     let traces = self.traces_of(entry, false);
                     self.knowledge.note_lost(slot, stamp.time, true);
                     self.knowledge.add_traces(slot, &traces, stamp);
@@ -378,10 +379,12 @@ impl Stripe {
             let is_held = |until: &Time| *until > Time::ZERO && (lost == Time::ZERO || has_write_until(*until));
             let doubt = if part.is_some_and(|until| !is_held(&until)) { Time::ZERO } else { doubt };
             let part = part.filter(is_held);
-            // Any string that the source has forgotten may be the base of a counter in a third region.
+            // A write stays: a string that the source has forgotten may be the base of this counter, and a third region
+            // may still hold it.
             let lost = if self.string_in(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };
-            // Even if the source has ended nothing here, what it has lost may belong to this collection.
+            // Agreement: the source has evicted writes that will count as seen here. They may belong to this
+            // collection, even if nothing of it is in doubt.
             let may_lack = lost > Time::ZERO && end.source == Source::Region;
             (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost, part))
         });

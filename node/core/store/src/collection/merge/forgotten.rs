@@ -81,9 +81,11 @@ impl Collection {
     /// whole copy.
     fn doubted_until(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> Time {
         let gone = piece.head.gone;
-        // An earlier piece may have brought this floor. It may also be this node's own, so traces of members still count.
+        // The members were judged under this floor when it first came. But this node may have raised the floor itself,
+        // so the source's traces of members still count.
         let has_floor = before.gone == gone && (before.is_partial() || piece.ends_only_seen);
-        // The list of the latest writes may have been cut at the key's own floor.
+        // Finality: a full `latest` has dropped its oldest origins. Their members have to be judged too, so the floor
+        // stands for their writes.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
         let until = writes.map(|write| facts.doubted_until(write, gone)).max().unwrap_or_default();
@@ -141,7 +143,8 @@ impl Collection {
             }
             let mut tally = Tally::of(Some(member));
             let theirs = Tally::of(sent(&member.name));
-            // The field may have lapsed at a source that has not seen its extension.
+            // A write stays: this region extends a field, and the field lapses at a source that has not seen the
+            // extension. Its absence there is no removal.
             let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
             let is_told = facts.sender.seen.is_some() || !piece.has_source();
@@ -174,7 +177,8 @@ impl Collection {
             }
             if let Some(removed) = removed {
                 tally.remove_until(removed);
-                // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
+                // A write stays: a sum with later terms keeps the removal in its tally. A removal with a new stamp
+                // would end the increments that are on their way.
                 let is_doubt = Some(removed) > known;
                 let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
                 if is_doubt {

@@ -94,7 +94,8 @@ impl Collection {
     fn merge_shape(&mut self, piece: &Content<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
-            // A string of another shape may have the last write of the former one as its base.
+            // A write stays: a client patches a counter, and the counter's last write becomes the base. That write must
+            // not end with the former shape.
             let (ended, are_strings) = (top.min(sent.top), piece.shape.is_string() && self.members.shape.is_string());
             if sent.top > top || top == Stamp::ZERO {
                 self.members.reset(piece.shape);

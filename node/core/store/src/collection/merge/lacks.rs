@@ -62,7 +62,8 @@ impl Collection {
             may_be_deleted && is_anew() && facts.is_behind(sent.gone.time) && facts.doubts(sent.gone)
         };
         let is_filled = || sent.named.time <= sent.lost || !facts.has_all_until(Time::ZERO.next());
-        // An eviction keeps all members of a write, or names it as missing.
+        // The source has evicted the collection, but still has its own creation: an eviction keeps all members of a
+        // write, or names the write in `lacks`.
         let is_kept = || {
             facts.sender.region == Some(sent.named.origin.region())
                 && sent.is_lacking()
@@ -87,7 +88,8 @@ impl Collection {
         let is_here = |stamp: Stamp| {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;
-            // A write that has arrived shows in the head, or else lies under `gone`.
+            // A write stays: the base of `seen` also passes writes that never came. If one had come, it would show in
+            // the head, or lie under `gone`.
             let may_have_come = !before.is_hollow() || stamp <= before.gone || facts.has_origin_watermark(stamp);
             facts.has_seen(stamp) && may_have_come
                 || is_born
@@ -144,18 +146,20 @@ impl Collection {
                 || staged.is_some_and(|staged| staged.has_any_until(head.gone));
             let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
             let until = if needs_floor { head.gone } else { Stamp::last_at(head.lost) };
-            // What a remainder leaves out stays missing.
+            // The copy of a remainder cannot bring what it leaves out. Those writes stay in `lacks`.
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
             // Agreement: no watermark covers the last writes of a dead region. Those that have ended are not waited for.
             let after = dropped.max(just_before(head.cleared.time));
-            // The source's `latest` proves nothing: a full node notes writes there that it has passed over.
+            // A write stays: the source must have seen each missing write. Its `latest` does not show that, since a
+            // full node also notes the writes that it has passed over.
             lacks
                 .all(|lacked| facts.source_has_seen(lacked) || piece.shape.is_patched() && piece.base() == Some(lacked))
                 && facts.source_is_as_current(after, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
-        // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
+        // Agreement: two regions serve remainders of the same time, and an eviction has left a whole sum in only one.
+        // The other has to adopt that sum.
         let is_held = |sent: &Member<'_>| {
             self.members.view().member(&sent.name).is_some_and(|held| held.is_same(sent)) && piece.is_all()
         };
@@ -177,7 +181,8 @@ impl Collection {
         if adopts && to.is_some() {
             head.copied = head.copied.take().max(to.cloned());
         } else if adopts {
-            // A key that only may have been dropped is new to the copies of this node as well.
+            // Agreement: the mirrors need the completed collection whole, since its members have old stamps. They do
+            // not if this node only suspected a loss: the members are then news to them as well.
             let dropped = head.dropped_by(&piece.head);
             merged.is_regained |= !head.lacks.0.is_empty() || head.dropped.max(dropped) > Time::ZERO;
             head.lost = head.lost.max(piece.head.lost);

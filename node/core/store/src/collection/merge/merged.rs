@@ -77,7 +77,8 @@ impl Merged {
 
     /// Notes what a field that is `sent` meets, if either side has an expiry.
     pub(super) fn note_field(&mut self, held: Member<'_>, sent: Member<'_>, facts: &Facts<'_>) {
-        // A field with an expiry may have lapsed elsewhere.
+        // Agreement: the held field may have lapsed in other regions, which would then take the older write. So it
+        // counts as a removal.
         if held.value.is_none() || ending::is_in(held.tally) && Tally::of(Some(held)).reset() >= Some(sent.stamp) {
             self.note_if_ended(held.stamp, Member { stamp: sent.oldest(), ..sent }, facts);
         }
@@ -99,7 +100,7 @@ impl Merged {
     pub(super) fn note_removed(&mut self, name: &[u8], write: Stamp, is_left: bool) {
         self.has_refused = true;
         if is_left {
-            // Its tally keeps the removal.
+            // The tally records the removal, so sending the collection again is enough.
             self.is_missed = true;
         } else {
             self.unsettled.push(Unsettled { name: name.into(), doubted: Some(write) });

@@ -47,7 +47,8 @@ impl Collection {
     #[cold]
     pub(super) fn has_member_missed_by(&self, piece: &Content<'_>, facts: &Facts<'_>) -> bool {
         let Extent::Whole { from, to } = &piece.extent else { return false };
-        // A trim between two pieces leaves no removals.
+        // A stream may be trimmed between two pieces of its copy. That leaves no removals, so an absent entry does not
+        // show a missed write.
         let may_be_trimmed = piece.shape == Shape::Stream && (to.is_some() || !piece.begins_copy());
         if may_be_trimmed || self.head.is_lacking() {
             return false;

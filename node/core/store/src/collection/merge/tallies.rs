@@ -119,7 +119,8 @@ impl Meeting<'_> {
     /// A `doubtful` term may only have been dropped here. A whole copy will tell.
     fn admit_to_hidden(&mut self, head: &mut Head, mut doubtful: Vec<Stamp>) -> Option<()> {
         let Self { member, terms: Terms { before, gone, can_vouch, .. }, facts, .. } = *self;
-        // As for a plain member, the floor ends no write that a returning region has made in its absence.
+        // A write stays: a region is removed, increments, and returns. As with a plain member, the floor does not end
+        // those increments.
         let is_accepted = |term| facts.judge_old(&member.name, [term; 2], head, before) == Verdict::Accepted;
         doubtful.retain(|term| term.time <= head.missing() || facts.has_seen(*term) || !is_accepted(*term));
         // Finality: a region that is behind sends deleted shares, and the pieces of this node would confirm them.
@@ -144,7 +145,8 @@ impl Meeting<'_> {
     fn admit_to_served(&mut self, head: &mut Head, doubtful: &[Stamp], merged: &mut Merged) -> Option<bool> {
         let Self { member, terms: Terms { before, .. }, facts, .. } = *self;
         let (mut is_removed, mut unknown) = (false, Vec::new());
-        // A field that is missing here may have lapsed before its extension has arrived.
+        // A write stays: a field lapses here, and its extension arrives later. The extension is news, so the field is
+        // judged by its stamp.
         let extension = self.sent.expiry_stamp().filter(|stamp| member.value.is_some() && !facts.has_seen(*stamp));
         for &term in doubtful {
             let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);
@@ -158,7 +160,7 @@ impl Meeting<'_> {
                 }
             }
         }
-        // An unknown term has hidden the collection.
+        // `judge_old` has hidden the collection for each unknown term.
         if unknown.is_empty() { Some(is_removed) } else { self.admit_to_hidden(head, unknown).map(|()| is_removed) }
     }
 

@@ -46,7 +46,8 @@ impl Intake {
                     self.pass_over(stripe, at, record.key);
                     return Ok(());
                 }
-                // A marker does not say that the source has the members, or has had a later value.
+                // Finality: the source deletes a key, forgets that, and then takes an older marker. The marker must not
+                // protect the members or the later value here from doubt.
                 let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
                 let has_more =
                     || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
@@ -84,7 +85,8 @@ impl Intake {
                     && outcome == Outcome::Stale
                     && stripe.knowledge.is_welcoming()
                 {
-                    // The primary may be resending the record for a newcomer, and may fail before the newcomer has it.
+                    // Agreement: the primary sends a record again for a newcomer, and fails before the newcomer has it.
+                    // After its promotion, this node has to send the slot too.
                     stripe.resends.add(slot, now.wall);
                 }
                 self.last_life = Some(record.stamp);
@@ -158,7 +160,8 @@ impl Intake {
         }
         if !takes_additions && waits.is_none() {
             let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
-            // An older node does not say whether its floor was early. A scan of a current one then has traces.
+            // A floor may wait for room unless it was early. Nodes before 0.4.0 do not say which it was, and newer ones
+            // send traces with an early floor.
             let may_floor_wait = content.ends_only_seen || self.scanning.get(&slot).is_some_and(Option::is_none);
             removals = content.without_additions(held.and_then(|held| stripe.stored(held)), may_floor_wait, &mut leaf);
             if removals.is_some() || staged.is_some() {
@@ -172,7 +175,8 @@ impl Intake {
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
         let scan = self.scanning.get(&slot);
         let sender = Sender {
-            // The new owner of a slot may have ended what the giver repeats.
+            // Finality: this node takes a slot over, a client removes a member, and the giver's feed repeats it. So the
+            // piece is merged, like one that a replica returns.
             source: if self.has_taken { Source::Replica } else { self.source },
             region: self.region,
             seen,
@@ -183,11 +187,13 @@ impl Intake {
         let (content, staged) = (removals.as_ref().unwrap_or(content), staged.filter(|_| takes_additions));
         let apply = if self.is_mirror() { Stripe::mirror_piece } else { Stripe::apply_piece };
         let outcome = apply(stripe, at, piece.key, content, staged, sender, now)?;
-        // A string that is newer than the piece may still be older than what the source has forgotten.
+        // Finality: a string here has beaten the piece, but the source may have forgotten a later delete. So the piece
+        // does not protect that string from doubt.
         let is_same = |held: Entry<'_>| held.is_collection() || is_folded(held, content);
         let held = || stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
         if let Some(whole) = self.whole.get_mut(&slot).filter(|_| held().is_none_or(is_same)) {
-            // A source that lacks a collection cannot tell what it has lost of it, except to a region that returns.
+            // A hidden copy does not show which members its source has removed, so the key stays in doubt. A region
+            // that returns gets a list, by which it has judged them already.
             let has_list = sender.told.is_some_and(|told| told.list.is_some());
             let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
             let is_partial = self.source != Source::Original && piece.is_unsure() && !is_judged;
@@ -203,7 +209,8 @@ impl Intake {
                     content.head.latest.iter().filter(|write| stripe.knowledge.is_news(slot, *write)).peekable();
                 !self.is_unsent && (news.peek().is_none() || news.any(|write| may_be_passed(stripe, slot, write)))
             }
-            // A collection that ends a member sends itself again. If it is unchanged, the piece was only a repetition.
+            // Only a piece that has lost against a string or a delete matters here. A collection that ends a newcomer's
+            // member sends itself again.
             (Source::Region, Outcome::Stale) if stripe.holds_collection(at, piece.key) == Some(false) => {
                 stripe.log_loser(at, piece.key, written);
                 has_lost_to_forgotten(stripe, at, piece.key, written)
@@ -230,7 +237,8 @@ impl Intake {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
             (Source::Replica, Outcome::Applied) => !self.is_unsent && may_be_passed(stripe, at.slot, record.stamp),
-            // As above, but the replica has returned the record to the giver of a slot that was already copied here.
+            // Agreement: a slot is copied here, a replica returns an old write to the giver, and the giver passes it
+            // on. Other regions count that write as seen, so they would never get it.
             (Source::Original, Outcome::Applied) if self.is_move() => {
                 let origin = record.stamp.origin;
                 let is_own = origin.region() == stripe.origin().region();
@@ -250,12 +258,15 @@ impl Intake {
     fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
         self.source_seen.as_ref().is_some_and(|(of, seen)| {
             let is_news = record.stamp.origin != stripe.origin() && stripe.knowledge.is_news(slot, record.stamp);
-            // Any other value was evicted here, and would only take the place of another.
+            // A listed region wants each value, even one that it counts as seen: it may have got only a marker.
+            // Elsewhere such a value was evicted, and would only displace another.
             let is_listed = stripe.prefixes.rule(record.key).lists(stripe.origin().region());
-            // The incarnation was forgotten here before a replica there returned its last records.
+            // A write stays: the base passes an incarnation here, and a replica in its region then returns its last
+            // records.
             let is_late =
                 record.stamp.time <= stripe.seen().of(slot).base() && seen.listed(record.stamp.origin).is_some();
-            // The record was forgotten here, and a newcomer's older value has taken its place.
+            // Agreement: this record is evicted and forgotten here, and a newcomer's older value takes its place. The
+            // record has to replace that value.
             let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
             let is_wanted = is_news
                 || is_outlived()

@@ -37,7 +37,8 @@ impl Intake {
         let seen = seen.unwrap_or(&nothing);
         let mut forgotten = whole.forgotten.clone().unwrap_or_else(|| guesses::forgotten(floor, seen));
         if self.prefixes_differ(store) {
-            // Under other rules, any key may have been withheld.
+            // Finality: a source with other rules for prefixes may have withheld any key. So its floor also counts for
+            // keys with a limited reach.
             (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
         }
         let end = WholeEnd {

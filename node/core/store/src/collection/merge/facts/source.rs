@@ -15,7 +15,8 @@ impl Facts<'_> {
     pub(crate) fn is_settled(&self, stamp: Stamp) -> bool {
         // Finality: the frontier has not waited for a returning region, which may still hold deleted increments.
         let is_newcomer = |region| self.here.is_newcomer(self.slot, region);
-        // Nor has it waited for a replica that was far behind, and is the primary now.
+        // Finality: a replica falls far behind, the frontier passes it, and it is promoted. It may hold deleted
+        // increments too.
         let is_heard = || self.has_origin_watermark(Stamp { time: Time::ZERO.next(), ..self.content.head.top });
         let is_stale = self.sender.region.is_some()
             && match self.content.arrived {
@@ -28,7 +29,8 @@ impl Facts<'_> {
     /// As [`has_seen`](Self::has_seen), for the source.
     pub(crate) fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         if self.sender.source == Source::Replica && origin == self.here.origin() {
-            // A former primary's watermark says nothing about the writes of its successor.
+            // A write stays: this node is promoted and writes, and its former primary returns a copy. That copy has
+            // none of these writes, whatever the watermark of its region says.
             return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
         }
         let has_arrived = time <= self.content.arrived && self.content.regions & bit(origin.region()) != 0;
@@ -45,7 +47,8 @@ impl Facts<'_> {
     pub(super) fn regions_behind(&self, after: Time, until: Time) -> u64 {
         let (&Self { here, slot, .. }, own) = (self, self.here.origin());
         if self.sender.source == Source::Replica && until > here.birth() {
-            // A former primary's watermark says nothing about the deletes of its successor.
+            // Finality: this node is promoted, deletes a key and forgets that, and its former primary returns the
+            // members. The former primary has seen none of these deletes.
             return u64::MAX;
         }
         let reached = |origin: Origin| {
@@ -135,7 +138,7 @@ impl Facts<'_> {
     pub(super) fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
         let (own, ours) = (self.here.origin().region(), self.here.seen().of(self.slot));
         let has_met = ours.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
-        // A predecessor has met the others if the source has more of its writes than this node.
+        // An earlier primary of this region. If the source has more of its writes, this node has lost data.
         let is_predecessor = |origin| are_siblings(origin, self.here.origin()) && origin != self.here.origin();
         // A write stays: this node forgets an old incarnation, or starts empty after it, and a returning region still
         // lists it.
@@ -157,7 +160,8 @@ impl Facts<'_> {
             }
             let reached = self.here.known_of(self.slot, origin.region());
             let counts = if self.here.members() & bit(origin.region()) == 0 {
-                // The source has passed on the last writes of a removed region before its own watermark.
+                // Finality: the source passes on the last writes of a removed region before its own watermark. So only
+                // those that it has forgotten early can be missing here.
                 is_early && time > seen.base()
             } else {
                 // The source forgets nothing of a newcomer before it has arrived here. So a newcomer counts only for

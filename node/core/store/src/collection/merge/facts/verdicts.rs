@@ -46,12 +46,14 @@ impl Facts<'_> {
             return Verdict::Accepted;
         }
         if value < stamp && here.is_newcomer(slot, stamp.origin.region()) && here.has_had(slot, value) {
-            // An absent region has extended a field, which may have been removed here or have lapsed.
+            // Finality: a region is removed, one of its fields is deleted or lapses here, and the region returns with
+            // an extension of that field. The extension must not bring the value back.
             return Verdict::Removed;
         }
         let (has_had, region) = (here.has_had(slot, stamp), bit(stamp.origin.region()));
         let is_ahead = stamp.time > here.seen().least_of_regions(slot, region);
-        // The watermark of another primary of that region may have passed the write.
+        // The write is not ahead of its region's watermark, but that may stem from another primary. Then the head shows
+        // that the write has been here.
         let was_here = !head.is_partial()
             && before.latest.covers(stamp)
             && here.is_newcomer(slot, stamp.origin.region())
