@@ -244,7 +244,7 @@ impl Scan {
     fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
         let table = stripe.table(self.slot);
         let may_differ = context.copies_fills() && self.low < table.differs_until
-            || context.tells_evictions && self.low < table.evicted_until;
+            || context.tells_evictions && self.low < table.evicted.time;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
         // Watermarks also rise without writes: the last one of a former primary may arrive under much later floors.
         let has_written = |&&(origin, low): &&(Origin, Time)| {

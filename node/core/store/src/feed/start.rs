@@ -55,7 +55,9 @@ impl Feed {
         let own = store.origin().region();
         let mut feed = Self::resume(store, Scope::Region(own), primary, seen);
         for (index, lane) in feed.lanes.iter_mut().enumerate() {
-            lane.queue_heard(&store.lock(index), |origin| origin.region() != own, &feed.seen);
+            let mut stripe = store.lock(index);
+            stripe.note_unseen_evictions(&feed.seen);
+            lane.queue_heard(&stripe, |origin| origin.region() != own, &feed.seen);
         }
         feed
     }

@@ -61,8 +61,8 @@ pub(crate) struct SlotTable {
     /// A mirror that has not seen this time gets the slot whole. It may have missed a change that no record stands for,
     /// such as a dropped fill.
     pub(crate) differs_until: Time,
-    /// The same for evictions, which a snapshot may miss.
-    pub(crate) evicted_until: Time,
+    /// The same for the stamp of the latest eviction. A snapshot may miss evictions.
+    pub(crate) evicted: Stamp,
     /// How many of the entries are values.
     pub(crate) values: u32,
     /// How many of these are in other databases than the first.
@@ -85,7 +85,7 @@ impl SlotTable {
             newest: Time::ZERO,
             flushed: Time::ZERO,
             differs_until: Time::ZERO,
-            evicted_until: Time::ZERO,
+            evicted: Stamp::ZERO,
             has_early_drops: false,
         }
     }

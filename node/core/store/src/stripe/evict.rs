@@ -12,7 +12,8 @@ use crate::{
     events::Class,
     eviction::{Eviction, Evictor, Values},
     limits::EVICTIONS_PER_HOLD,
-    memory::{Entry, Handle, Item},
+    memory::{Entry, Handle, Item, SlotTable},
+    progress::SeenTable,
     records::{Address, Expiry, Kind},
     settings::Usage,
 };
@@ -145,17 +146,22 @@ impl Stripe {
     }
 
     fn log_eviction(&mut self, slot: Slot, key: Box<[u8]>, stamp: Stamp) {
-        self.note_evicted_until(slot, stamp.time);
         self.append(Item::eviction(slot, stamp));
         self.log.keep_evicted_key(key);
         let table = self.table_mut(slot);
-        table.newest = table.newest.max(stamp.time);
+        (table.newest, table.evicted) = (table.newest.max(stamp.time), table.evicted.max(stamp));
     }
 
-    /// Notes that a mirror which has not seen this time may hold values of a slot that were evicted here.
-    pub(super) fn note_evicted_until(&mut self, slot: Slot, time: Time) {
-        let table = self.table_mut(slot);
-        table.evicted_until = table.evicted_until.max(time);
+    /// Notes the slots in which the new primary of this replica has not `seen` an eviction, and so has kept a value.
+    ///
+    /// Finality: a primary evicts a key and fails, its successor keeps the key, and the former primary is promoted
+    /// again. Unless it sends the slot whole, its replica holds a key that no command can change.
+    pub(crate) fn note_unseen_evictions(&mut self, seen: &SeenTable) {
+        for (slot, SlotTable { evicted, .. }) in self.slots.iter().zip(&self.tables) {
+            if evicted.time > seen.at(slot, evicted.origin) {
+                self.resends.note_differing(slot);
+            }
+        }
     }
 
     /// Returns whether a key has a value or a fill, even an expired one.

@@ -101,12 +101,11 @@ impl Stripe {
         self.remove_lives(slot, &unsent, floor);
         // Finality: this node misses evictions, gets the slot whole, and is promoted. Another replica that is behind
         // this copy may have missed them too.
-        let copied = seen.iter().map(|(_, time)| time).max().unwrap_or_default();
-        if floor > Stamp::ZERO {
-            self.note_evicted_until(slot, copied);
-        }
+        let own = seen.iter().filter(|(origin, _)| origin.region() == self.origin().region() && floor > Stamp::ZERO);
+        let copied = own.map(|(origin, time)| Stamp { time, origin }).fold(self.table(slot).evicted, Stamp::max);
+        self.table_mut(slot).evicted = copied;
         if self.fills.are_used() {
-            self.note_fills_dropped(slot, copied);
+            self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
         }
         self.note_lost_at_source(slot, end, forgotten.lost.min(floor.time));
         // Agreement: a move starts again, and brings a value of which the replicas have kept the marker.

@@ -74,9 +74,9 @@ impl Stripe {
         self.knowledge.clear(slot);
         self.fills.tokens.void_slot(slot);
         let table = self.table_mut(slot);
-        table.floor = Stamp::ZERO;
+        (table.floor, table.evicted) = (Stamp::ZERO, Stamp::ZERO);
         table.has_early_drops |= had_entries;
-        [table.newest, table.flushed, table.differs_until, table.evicted_until] = [Time::ZERO; 4];
+        (table.newest, table.flushed, table.differs_until) = (Time::ZERO, Time::ZERO, Time::ZERO);
         self.publish();
     }
 

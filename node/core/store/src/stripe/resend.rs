@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Resends {
     /// When a slot last turned out to have a record that other regions may lack.
     slots: BTreeMap<Slot, Time>,
-    /// The slots in which this node has regained values or dropped fills as a replica.
+    /// The slots in which the other nodes of the shard may differ from this replica: it has regained or dropped values.
     regained: SlotSet,
 }
 

@@ -1,7 +1,7 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
 use node_protocol::slot::SlotSet;
-use node_store::{EvictionPolicy, Feed, Scope, Store};
+use node_store::{EvictionPolicy, Feed, Intake, Scope, Store};
 
 use super::{Link, evict, members, node, replica_among, run, settle, tend};
 use crate::support::{
@@ -125,6 +125,28 @@ fn promoted_replica_passes_on_an_eviction_that_another_replica_has_missed() {
         Link::new(next, other, 600_005).flow(600_005);
         assert_eq!(run(other, "EXISTS {t}k", 600_006), [":0"], "whole: {is_whole}");
     }
+}
+
+#[test]
+fn primary_that_is_promoted_again_passes_on_the_eviction_that_its_successor_has_missed() {
+    let first = &primary_among(1, 100);
+    let second = &replica_among(first, 1);
+    let mut feed = Link::new(first, second, 0);
+    run(first, "SET {t}k v", 1);
+    feed.flow(1);
+    tend(first, 600_000);
+    feed.flow(600_000);
+    evict(first, "{t}k", 600_001);
+    for (incarnation, former, next) in [(1, first, second), (2, second, first)] {
+        let now = at_ms(600_000 + 10 * u64::from(incarnation));
+        next.begin_incarnation(origin(1, incarnation), now.wall, now.wall);
+        former.follow(next.origin(), now.wall);
+        let returned = Feed::of_returned(former, next.origin(), next.seen_table_at_home(now));
+        let intake = Intake::of_returned(SlotSet::all());
+        Link { from: former, to: next, feed: returned, intake, values: 0 }.flow(600_001 + 10 * u64::from(incarnation));
+        Link::new(next, former, 600_002 + 10 * u64::from(incarnation)).flow(600_002 + 10 * u64::from(incarnation));
+    }
+    assert_eq!(run(second, "EXISTS {t}k", 600_030), run(first, "EXISTS {t}k", 600_030));
 }
 
 #[test]
