@@ -449,6 +449,16 @@ impl History {
         self.outsiders.contains(&write.region) && self.may_be_lost(write.region, write.called, write.returned)
     }
 
+    /// Returns whether a read may have found the last write of a failed primary that only a removed region has got.
+    ///
+    /// The others forget removals without waiting for that region. At its return, none can tell whether one of those has
+    /// ended the write.
+    pub fn may_be_only_at_absent(&self, write: &Operation, read: &Operation) -> bool {
+        let is_absent =
+            |(absent, time): &(RegionIndex, Range<Duration>)| read.region == *absent && read.called < time.end;
+        self.absence.as_ref().is_some_and(is_absent) && self.may_be_lost(write.region, write.called, write.returned)
+    }
+
     /// Returns whether any key may be in doubt: memory is short or a region returns, and a region knows no traces.
     pub fn doubts_whole_slots(&self) -> bool {
         self.has_older_peer && (self.forgets_early || !self.evicted.is_empty() || !self.outsiders.is_empty())

@@ -164,8 +164,9 @@ impl<'a, 'o> Collection<'a, 'o> {
         let unsent = all.iter().filter(is_unsent).map(|it| it.called).min();
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));
         let shows = |it: &&Operation| std::ptr::eq(*it, write) || count(it) == Some(members_of(write, value));
-        let is_owed = !history.was_in_flight_at_removal(write);
-        let shown: Vec<_> = all.iter().copied().filter(|_| is_owed).filter(shows).filter(stays).collect();
+        let is_owed =
+            |it: &&Operation| !history.was_in_flight_at_removal(write) && !history.may_be_only_at_absent(write, it);
+        let shown: Vec<_> = all.iter().copied().filter(is_owed).filter(shows).filter(stays).collect();
         let was_shown = |read: &Operation| shown.iter().any(|shown| self.is_known(shown, read));
         Batch {
             write,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use clock::Stamp;
+use clock::{Stamp, Time};
 
 use super::{
     super::{NAMES, members::Plan},
@@ -23,9 +23,15 @@ type Stamps = Vec<(Written, Stamp)>;
 impl World {
     /// Notes what the other regions have when a primary begins an incarnation.
     pub(in crate::world) fn note_start(&mut self, region: usize, index: usize) {
-        // A successor with data clones nobody, and does not wait long for links that are down.
+        // A successor that has heard another region clones none, even if it has evicted all its values. It does not
+        // wait long for links that are down.
         let process = &self.regions[region].processes[index];
-        let is_empty = process.store.census().values == 0
+        let has_heard = |index| {
+            let (stripe, own) = (process.store.lock(index), self.regions[region].make.id);
+            stripe.seen().origins().any(|origin| origin.region() != own && stripe.seen().maximum(origin) > Time::ZERO)
+        };
+        let is_empty = !(0..process.store.stripes()).any(has_heard)
+            && process.store.census().values == 0
             && self.invariants.seen.writes().all(|written| self.held(process, written) == Stamp::ZERO);
         let is_judged =
             (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays && !self.regions[region].fills();
