@@ -451,8 +451,8 @@ impl History {
 
     /// Returns whether a read may have found the last write of a failed primary that only a removed region has got.
     ///
-    /// The others forget removals without waiting for that region. At its return, none can tell whether one of those has
-    /// ended the write.
+    /// The others forget removals without waiting for that region. At its return, none can tell whether one of those
+    /// has ended the write.
     pub fn may_be_only_at_absent(&self, write: &Operation, read: &Operation) -> bool {
         let is_absent =
             |(absent, time): &(RegionIndex, Range<Duration>)| read.region == *absent && read.called < time.end;

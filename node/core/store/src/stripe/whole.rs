@@ -164,9 +164,10 @@ impl Stripe {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
         if doubts.fills > Time::ZERO {
-            // A slot that has started empty got its fills after all that other regions have forgotten. So the
-            // difference of the clocks need not count.
-            let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
+            // A slot that has started empty got its fills after all that was forgotten behind the frontier, whatever
+            // the clocks say. Finality: a delete that was forgotten early may have followed a fill.
+            let is_before_fills = |key: &[u8]| is_empty && (end.told.is_none() || judge.is_settled(key));
+            let skew = |key: &[u8]| if is_before_fills(key) { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
         // Finality: this region deletes a key, all regions forget that, and this region starts again empty. Unless it
@@ -399,9 +400,15 @@ impl Stripe {
         has_changed
     }
 
-    /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a
-    /// forgotten delete was over, by clocks that differ by up to `skew`. Returns whether there were any.
-    fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge<'_>, skew: Duration) -> bool {
+    /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a forgotten
+    /// delete was over, by clocks that differ by up to the `skew` for their key. Returns whether there were any.
+    fn drop_doubtful_fills(
+        &mut self,
+        slot: Slot,
+        whole: &Whole,
+        judge: &Judge<'_>,
+        skew: impl Fn(&[u8]) -> Duration,
+    ) -> bool {
         if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return false;
         }
@@ -409,7 +416,10 @@ impl Stripe {
         let gone = self.handles_where(slot, |entry| {
             let (doubt, hold) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).hold);
             let is_sent = || whole.fills.get(entry.key()) == Some(&entry.stamp());
-            entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold + skew) && !is_sent()
+            entry.is_fill()
+                && doubt > Time::ZERO
+                && entry.missed() <= doubt.after(hold + skew(entry.key()))
+                && !is_sent()
         });
         self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));

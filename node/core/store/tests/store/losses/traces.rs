@@ -3,7 +3,12 @@
 use node_store::{EvictionPolicy, FeedItem, Sabotage, Store};
 
 use super::{Link, evict, forget_early, links, members, node, run, settle, settle_and_ask, tend};
-use crate::support::{at_ms, region, seeds::variable};
+use crate::support::{
+    at_ms,
+    nodes::{fill, read},
+    region,
+    seeds::variable,
+};
 
 /// The default budget has 6.7 bytes for each of 10 million keys, which are 610 in each slot.
 const KEYS_PER_SLOT: usize = 610;
@@ -189,6 +194,16 @@ fn eviction_that_is_forgotten_early_puts_nothing_in_doubt_where_the_key_was_writ
     forget_early(eu, 9);
     let ms = settle_and_ask(&regions.each_ref(), 10);
     assert_eq!((run(us, "GET {t}session", ms), members(us, ms)), (vec!["v".to_owned()], vec!["a".to_owned()]));
+}
+
+#[test]
+fn first_copy_ends_the_fill_of_a_deleted_key_although_the_reader_has_a_faster_clock() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    ["{t}deleted", "{t}other"].iter().for_each(|key| fill(eu, key.as_bytes(), 1_100));
+    run(us, "DEL {t}deleted", 1_000);
+    forget_early(us, 1_001);
+    Link::new(us, eu, 1_200).flow(1_200);
+    assert_eq!(["{t}deleted", "{t}other"].map(|key| read(eu, key.as_bytes(), 1_200).is_some()), [false, true]);
 }
 
 #[test]
