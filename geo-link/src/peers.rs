@@ -4,7 +4,6 @@
 //! removed or has a new address. A region that returns, even immediately, gets a new entry.
 
 use std::{
-    convert::Infallible,
     future::pending,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -86,7 +85,7 @@ impl<T: Entry> Peers<T> {
 }
 
 /// Cancels `ending` when a region is `gone`; never returns.
-pub(crate) async fn end_with(gone: &CancellationToken, ending: &CancellationToken) -> Infallible {
+pub(crate) async fn end_with(gone: &CancellationToken, ending: &CancellationToken) -> ! {
     gone.cancelled().await;
     ending.cancel();
     pending().await

@@ -234,6 +234,7 @@ impl Credentials {
 
 impl Configs {
     fn new(region: &str, protocol: &[u8], material: &TlsMaterial) -> Result<Self, TlsError> {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
         let provider = Arc::new(ring::default_provider());
         let Identity { chain, key, roots } = Identity::read(region, material)?;
         let mut client = client_config(&provider, &roots, chain.clone(), key.clone_key())?;
@@ -330,7 +331,7 @@ pub fn valid_until(cert_pem: &[u8]) -> Result<u64, TlsError> {
     let chain = certificates(PemFile::Certificate, cert_pem)?;
     let certificate =
         x509_cert::Certificate::from_der(&chain[0]).map_err(|error| not_readable(PemFile::Certificate, error))?;
-    Ok(certificate.tbs_certificate.validity.not_after.to_unix_duration().as_secs())
+    Ok(certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
 }
 
 /// The domain of regions' names in certificates; it exists nowhere else.

@@ -1,4 +1,4 @@
-// Read-through with one filler, and delete on write, with node-redis: npx tsx read_through.ts HOST:PORT
+// Read-through with one filler, and delete on write, with node-redis: node read_through.ts HOST:PORT
 
 import { createClient, createClientPool } from "redis";
 

@@ -25,9 +25,10 @@ pub fn meridian() -> Result<&'static Path> {
     built.as_deref().map_err(|error| anyhow!("{error}"))
 }
 
-/// Returns whether this is a test, as opposed to a bench. Tests run from BUILD/debug/deps.
-fn is_test() -> Result<bool> {
-    Ok(env::current_exe()?.ancestors().nth(2).is_some_and(|path| path.ends_with("debug")))
+/// Returns the folder of the profile that this test or bench was built with: BUILD/debug, for a test.
+pub(crate) fn profile_folder() -> Result<PathBuf> {
+    // Cargo runs it from BUILD/PROFILE/build/PACKAGE/HASH/out.
+    Ok(env::current_exe()?.ancestors().nth(5).context("this program is in no build folder")?.to_owned())
 }
 
 fn build() -> Result<PathBuf> {
@@ -35,9 +36,10 @@ fn build() -> Result<PathBuf> {
         return Ok(binary.into());
     }
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
+    let is_test = profile_folder()?.ends_with("debug");
     // With the whole workspace and a test selected, cargo chooses the same features as `cargo test --workspace`, and so
     // finds everything already built. Benches get the program that users build.
-    let selection: &[&str] = if is_test()? { &["--workspace", "--test=program"] } else { &["--release"] };
+    let selection: &[&str] = if is_test { &["--workspace", "--test=program"] } else { &["--release"] };
     let build = escargot::CargoBuild::new().manifest_path(manifest).args(selection).bin("meridian");
     let run = variables_of_test()
         .fold(build, escargot::CargoBuild::env_remove)

@@ -89,6 +89,7 @@ pub fn is_missing(mut probe: Command, what: &str) -> bool {
     !is_there
 }
 
-fn clients() -> Option<PathBuf> {
+/// Returns the folder in which the clients are installed, if one is named.
+pub fn clients() -> Option<PathBuf> {
     env::var_os(CLIENTS).map(PathBuf::from)
 }

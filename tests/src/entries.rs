@@ -60,9 +60,9 @@ pub fn entries(region: &Region, keys: &[String]) -> Result<Vec<Entry>> {
             pipeline.cmd("PEXPIRETIME").arg(key).cmd("GET").arg(key);
         }
         let answers: Vec<redis::Value> = pipeline.query(&mut connection)?;
-        for answer in answers.chunks_exact(2) {
-            let expires_ms = redis::from_redis_value_ref(&answer[0])?;
-            let value = redis::from_redis_value_ref(&answer[1])?;
+        for [expires_ms, value] in answers.as_chunks().0 {
+            let expires_ms = redis::from_redis_value_ref(expires_ms)?;
+            let value = redis::from_redis_value_ref(value)?;
             entries.push(Entry { value, expires_ms });
         }
     }

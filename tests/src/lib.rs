@@ -44,7 +44,7 @@ mod wan;
 
 pub use binary::meridian;
 pub use client::{Client, Failure, check_redirections_alone};
-pub use clients::{Driven, is_missing, node_js, program, python};
+pub use clients::{Driven, clients, is_missing, node_js, program, python};
 pub use deployment::{Deployment, with_deployment};
 pub use entries::{Entry, delete, entries, set, until_same_entries};
 pub use http::{read_json, read_text};

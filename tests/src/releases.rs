@@ -19,7 +19,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use toml::Table;
 
-use crate::{binary::variables_of_test, note};
+use crate::{
+    binary::{profile_folder, variables_of_test},
+    note,
+};
 
 /// The environment variable with the path of the previous release's program.
 const BINARY: &str = "MERIDIAN_RELEASED_BINARY";
@@ -109,10 +112,9 @@ impl Release {
         command.arg("--target-dir=target");
         command.current_dir(sources).env("CARGO_INCREMENTAL", "0");
         variables_of_test().for_each(|name| _ = command.env_remove(name));
-        // Only the version tells the release's packages from those under test. Tests run from BUILD/debug/deps.
+        // Only the version tells the release's packages from those under test.
         if self.version() != env!("CARGO_PKG_VERSION") {
-            let test = env::current_exe()?;
-            command.env("CARGO_BUILD_BUILD_DIR", test.ancestors().nth(3).context("the test is in no build folder")?);
+            command.env("CARGO_BUILD_BUILD_DIR", profile_folder()?.join(".."));
         }
         finish(&mut command)?;
         Ok(sources.join("target/debug/meridian"))

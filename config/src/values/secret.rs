@@ -4,7 +4,7 @@
 //! out in a review. The text is not wiped from memory on drop: anyone who can read the memory of the process has the
 //! data anyway.
 
-use std::{convert::Infallible, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
 
 use super::{Text, serde_as_text};
 
@@ -25,9 +25,9 @@ impl Secret {
 }
 
 impl FromStr for Secret {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
+    fn from_str(text: &str) -> Result<Self, !> {
         Ok(Self::new(text))
     }
 }

@@ -2,7 +2,6 @@
 //! gateways, and unavailable gateways do not prevent a connection to the others.
 
 use std::{
-    convert::Infallible,
     future::pending,
     sync::{
         Mutex, PoisonError,
@@ -85,7 +84,7 @@ impl PeerRoute {
 
     /// Clears the last error once the peer has sent data on a stream; never returns. An established connection is not
     /// enough: with TLS 1.3 it exists before the peer has checked this end's certificate.
-    pub(super) async fn clear_error_when_heard(&self, carried: &Carried) -> Infallible {
+    pub(super) async fn clear_error_when_heard(&self, carried: &Carried) -> ! {
         carried.heard().await;
         *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
         pending().await

@@ -29,6 +29,7 @@ async fn connect(victim: &TestRegion, material: &TlsMaterial) -> TlsStream<TcpSt
     roots.add(CertificateDer::from_pem_slice(&material.ca_pem).unwrap()).unwrap();
     let chain = vec![CertificateDer::from_pem_slice(&material.cert_pem).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(&material.key_pem).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
     let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

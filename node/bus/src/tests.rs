@@ -448,6 +448,8 @@ impl rustls::client::danger::ServerCertVerifier for Gullible {
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
+        let provider = rustls::crypto::ring::default_provider();
+        provider.signature_verification_algorithms.supported_schemes()
     }
 }

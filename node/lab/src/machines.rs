@@ -17,7 +17,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     env,
     net::{IpAddr, Ipv4Addr},
     os::unix::process::CommandExt as _,
@@ -74,7 +73,7 @@ impl Host {
 ///
 /// # Errors
 /// If namespaces cannot be made here. On success it does not return.
-pub(super) fn enter() -> anyhow::Result<Infallible> {
+pub(super) fn enter() -> anyhow::Result<!> {
     let inside = || {
         let mut unshare = Command::new("unshare");
         unshare.args(UNSHARE).args(["sh", "-c", PREPARE]);

@@ -19,14 +19,14 @@ use std::{
 use bus::ticks::ticks;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use node_cluster::election::{self, Answer, Election, RaftState, Step};
-use openraft::{Raft, ServerState, raft::VoteRequest};
+use openraft::{ServerState, async_runtime::WatchReceiver, raft::VoteRequest};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     limits::HEARTBEAT,
     network::{Network, RaftResponse, Request},
     store::Promises,
-    types::{LogId, Number, Types, Vote},
+    types::{LogId, Number, Raft, Types, Vote},
 };
 
 /// The election, for its task and for incoming messages.
@@ -60,7 +60,7 @@ impl Candidate {
 /// The task that stands for election.
 pub(super) struct Elections {
     pub(super) me: Number,
-    pub(super) raft: Raft<Types>,
+    pub(super) raft: Raft,
     pub(super) network: Network,
     pub(super) promises: Promises,
     pub(super) candidate: Arc<Candidate>,
@@ -74,7 +74,7 @@ impl Elections {
         let (mut answers, mut changes) = (FuturesUnordered::new(), self.raft.server_metrics());
         let mut beats = ticks(HEARTBEAT * if self.is_witness { 2 } else { 1 });
         while self.promises.failure().is_none() {
-            if self.raft.metrics().borrow().running_state.is_err() {
+            if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
             let (step, due) = self.poll();
@@ -88,7 +88,7 @@ impl Elections {
                     }
                 }
                 Some(Step::Adopt(vote)) => _ = self.raft.vote(self.request(requested(vote))).await,
-                Some(Step::Elect) => _ = self.raft.trigger().elect().await,
+                Some(Step::Elect) => _ = self.raft.trigger().elect(false).await,
                 None => {}
             }
             let is_standing = self.candidate.election().standing().is_some();
@@ -96,7 +96,9 @@ impl Elections {
                 Some((voter, answer)) = answers.next() => self.candidate.election().handle_answer(voter, answer),
                 Ok(()) = changes.changed(), if is_standing => {}
                 () = sleep_until(self.candidate.began + due.unwrap_or_default()), if due.is_some() => {}
-                () = beats.tick() => if self.is_heartbeat_due() {
+                () = beats.tick() => if self.leads_after_leaving() {
+                    _ = self.raft.trigger().refresh_server_state(None, None).await;
+                } else if self.is_heartbeat_due() {
                     _ = self.raft.trigger().heartbeat().await;
                 },
             }
@@ -107,7 +109,7 @@ impl Elections {
     /// Returns the next step of the election, and when it has to be polled again.
     fn poll(&self) -> (Option<Step>, Option<Duration>) {
         let (metrics, pace) = (self.raft.server_metrics(), self.promises.pace());
-        let (metrics, mut election) = (metrics.borrow(), self.candidate.election());
+        let (metrics, mut election) = (metrics.borrow_watched(), self.candidate.election());
         let voters = metrics.membership_config.membership().get_joint_config();
         let raft = RaftState { vote: given(&metrics.vote), leads: metrics.state == ServerState::Leader, voters, pace };
         (election.poll(self.candidate.began.elapsed(), raft, rand::random()), election.poll_timeout(raft))
@@ -118,7 +120,8 @@ impl Elections {
         if voter == self.me {
             return (voter, self.promises.until_voted().await.map_or(Answer::Failed, |()| Answer::Granted));
         }
-        let member = self.raft.server_metrics().borrow().membership_config.membership().get_node(&voter).cloned();
+        let member =
+            self.raft.server_metrics().borrow_watched().membership_config.membership().get_node(&voter).cloned();
         let (Some(member), request) = (member, self.request(vote)) else { return (voter, Answer::Failed) };
         let answer = match self.network.ask(&member, Request::Vote(request.clone()), patience).await {
             Ok(RaftResponse::Vote(response)) if response.vote_granted && response.vote == vote => Answer::Granted,
@@ -130,25 +133,33 @@ impl Elections {
         (voter, answer)
     }
 
-    fn request(&self, vote: Vote) -> VoteRequest<Number> {
+    fn request(&self, vote: Vote) -> VoteRequest<Types> {
         VoteRequest::new(vote, self.promises.last_entry())
+    }
+
+    /// Returns whether this member still leads, although its removal from the group is decided.
+    fn leads_after_leaving(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let has_left = [&metrics.membership_config, &metrics.committed_membership_config]
+            .iter()
+            .all(|members| members.get_node(&self.me).is_none());
+        metrics.state == ServerState::Leader && has_left
     }
 
     /// Returns whether this member leads, and has to send a heartbeat at this beat.
     fn is_heartbeat_due(&self) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership();
         let is_heir = |(number, reached): (&Number, &Option<LogId>)| {
             let has_all = reached.map(|reached| reached.index) == metrics.last_log_index;
             *number != self.me && has_all && members.voter_ids().any(|voter| voter == *number)
         };
-        // Both go silent, so that another member takes over.
+        // It goes silent, so that another member takes over.
         let yields = self.is_witness && metrics.replication.iter().flatten().any(is_heir);
-        let has_left =
-            members.get_node(&self.me).is_none() && *metrics.membership_config.log_id() <= metrics.last_applied;
         let others = members.nodes().map(|(number, _)| *number).filter(|number| *number != self.me);
-        metrics.state == ServerState::Leader && !yields && !has_left && self.network.heartbeats().poll(others)
+        metrics.state == ServerState::Leader && !yields && self.network.heartbeats().poll(others)
     }
 }
 

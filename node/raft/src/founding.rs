@@ -10,7 +10,7 @@ use std::{
 };
 
 use node_cluster::{ClusterMap, Group, MapCommand, choose_voters};
-use openraft::error::{InitializeError, RaftError};
+use openraft::errors::{InitializeError, RaftError};
 
 use super::{
     ControlPlane, ProposeError,

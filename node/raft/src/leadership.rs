@@ -3,14 +3,10 @@
 use std::sync::Arc;
 
 use node_cluster::NodeId;
-use openraft::{ServerState, metrics::RaftServerMetrics};
+use openraft::{ServerState, alias::WatchReceiverOf, async_runtime::WatchReceiver, metrics::RaftServerMetrics};
 use tokio::sync::watch;
 
-use super::{
-    network::Addresses,
-    store::Promises,
-    types::{Number, RaftNode},
-};
+use super::{network::Addresses, store::Promises, types::Types};
 
 /// The leader, as this node knows it. This may be outdated for as long as an election takes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,12 +29,12 @@ pub struct Leader {
 }
 
 impl Leadership {
-    fn of(me: NodeId, metrics: &RaftServerMetrics<Number, RaftNode>, addresses: &Addresses) -> Self {
+    fn of(me: NodeId, metrics: &RaftServerMetrics<Types>, addresses: &Addresses) -> Self {
         let members = metrics.membership_config.membership();
         let member = metrics.current_leader.and_then(|leader| members.get_node(&leader));
         let leader = member.map(|member| Leader { id: member.id, bus: addresses.of(member) });
         let is_mine = metrics.state == ServerState::Leader && leader.as_ref().is_some_and(|leader| leader.id == me);
-        Self { term: metrics.vote.leader_id().get_term(), leader, is_mine }
+        Self { term: metrics.vote.leader_id().term, leader, is_mine }
     }
 }
 
@@ -46,7 +42,7 @@ impl Leadership {
 /// only after its vote for itself is on the disk, because the only voter of a group is elected before that.
 pub(super) async fn follow(
     me: NodeId,
-    mut metrics: watch::Receiver<RaftServerMetrics<Number, RaftNode>>,
+    mut metrics: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
     addresses: Arc<Addresses>,
     promises: Promises,
     publish: watch::Sender<Leadership>,

@@ -45,6 +45,7 @@ mod tests;
 mod types;
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, Once, PoisonError},
     time::Duration,
@@ -54,9 +55,10 @@ use bus::{Bus, Malformed, limits::ANSWER_MAX};
 use futures_util::future::BoxFuture;
 use node_cluster::{ClusterMap, MapCommand, MapEvent, NodeId, Refused, Term, limits::ELECTION};
 use openraft::{
-    Config, Raft, SnapshotPolicy,
-    error::{CheckIsLeaderError, ClientWriteError, Fatal, RaftError},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
+    Config, ReadPolicy, SnapshotPolicy, StepDownPolicy,
+    async_runtime::WatchReceiver,
+    errors::{ClientWriteError, Fatal, RaftError},
+    raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse},
 };
 use tokio::{
     sync::watch,
@@ -68,13 +70,12 @@ use tokio_util::{bytes::Bytes, sync::CancellationToken};
 use self::{
     elections::{Candidate, Elections},
     limits::{
-        APPEND_MAX, CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ENTRIES_BEHIND_MAX,
-        ENTRIES_KEPT, ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, LEADER_PAUSE, OPENRAFT_HEARTBEAT,
-        PROPOSAL_MAX, SNAPSHOT_MAX,
+        APPEND_MAX, CHANGES_WAITING_MAX, CLOSE_MAX, COMMAND_BYTES_MAX, CONFIRMATION_MAX, ENTRIES_KEPT,
+        ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, HEARTBEAT, LEADER_PAUSE, PROPOSAL_MAX, SNAPSHOT_MAX,
     },
-    network::{Failure, Message, Network, RaftResponse, Request},
+    network::{Appended, Failure, Message, Network, RaftResponse, Request},
     store::{Disk, LogStore, MapMachine, Promises},
-    types::{Number, Proposal, RaftNode, Snapshot, StorageError, Types},
+    types::{Proposal, Raft, RaftNode, Snapshot, Types},
 };
 pub use self::{
     founding::FoundError,
@@ -92,7 +93,7 @@ pub const FILE: &str = "raft.redb";
 /// This node's part in the region's Raft group.
 pub struct ControlPlane {
     me: NodeId,
-    raft: Raft<Types>,
+    raft: Raft,
     network: Network,
     map: watch::Receiver<Arc<ClusterMap>>,
     /// Publishes the map. The state machine has the other sender.
@@ -129,10 +130,24 @@ pub enum StartError {
     },
     /// The content of the file cannot be used.
     #[error("cannot read the cluster's map: {0}")]
-    Map(#[from] StorageError),
+    Map(#[from] io::Error),
     /// openraft cannot start.
     #[error("cannot continue the cluster's log: {0}")]
-    Raft(#[from] Fatal<Number>),
+    Raft(String),
+}
+
+/// Why this node's part in the group has ended.
+#[derive(Debug, thiserror::Error)]
+pub enum Ended {
+    /// The disk has failed, or holds something that this version cannot use.
+    #[error("{0}")]
+    Store(String),
+    /// The control plane was shut down.
+    #[error("it was stopped")]
+    Stopped,
+    /// The control plane has a bug.
+    #[error("it panicked")]
+    Panicked,
 }
 
 /// Why a proposal has no outcome, or none that is known.
@@ -219,7 +234,8 @@ impl ControlPlane {
         let (promises, candidate) = (disk.promises(), Arc::new(Candidate::new(me.raft_number(), is_witness)));
         let addresses = Arc::new(Addresses::new(map.clone()));
         let network = Network { bus, addresses, promises: promises.clone(), heartbeats: Arc::default() };
-        let raft = Raft::new(me.raft_number(), config(), network.clone(), LogStore::new(disk), machine).await?;
+        let raft = Raft::new(me.raft_number(), config(), network.clone(), LogStore::new(disk), machine).await;
+        let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
         let (lead, leadership) = watch::channel(Leadership::default());
         let (addresses, metrics) = (network.addresses.clone(), raft.server_metrics());
         let following = tokio::spawn(leadership::follow(me, metrics, addresses, promises.clone(), lead));
@@ -274,7 +290,7 @@ impl ControlPlane {
 
     /// Returns whether this node is a member of a group, even if it has not heard from the other members yet.
     pub fn is_member(&self) -> bool {
-        self.raft.server_metrics().borrow().membership_config.nodes().next().is_some()
+        self.raft.server_metrics().borrow_watched().membership_config.nodes().next().is_some()
     }
 
     /// Returns whether this node has ever been in a group. Unlike the map, that is known from the start.
@@ -292,12 +308,9 @@ impl ControlPlane {
     /// # Errors
     /// [`NotLeader`] if it does not lead, or if a majority does not confirm it soon.
     pub async fn confirm_leadership(&self) -> Result<(), NotLeader> {
-        match timeout(CONFIRMATION_MAX, self.raft.ensure_linearizable()).await {
+        match timeout(CONFIRMATION_MAX, self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(RaftError::APIError(
-                CheckIsLeaderError::ForwardToLeader(_) | CheckIsLeaderError::QuorumNotEnough(_),
-            ))) => Err(NotLeader),
-            Ok(Err(RaftError::Fatal(_))) | Err(_) => Err(NotLeader),
+            Ok(Err(_)) | Err(_) => Err(NotLeader),
         }
     }
 
@@ -360,8 +373,11 @@ impl ControlPlane {
         match written {
             // Every command has an outcome; only Raft's own entries have none.
             Ok(Ok(response)) => response.data.map_or(Attempt::Failed(ProposeError::Undecided), Attempt::Done),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Attempt::NotTaken,
-            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)))) => Attempt::NotTaken,
+            // A later leader may still have the entry. Only a proposal for any term is repeated: see the top of this file.
+            Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) if term.is_some() => {
+                Attempt::Failed(ProposeError::Undecided)
+            }
+            Ok(Err(RaftError::APIError(_))) => Attempt::NotTaken,
             Ok(Err(RaftError::Fatal(_))) => Attempt::Failed(ProposeError::Stopped),
             Err(_) => Attempt::Failed(ProposeError::Undecided),
         }
@@ -413,7 +429,7 @@ impl ControlPlane {
             Request::Append(request) => self.append(request).await,
             Request::Vote(request) => self.vote(request).await,
             Request::Snapshot { vote, meta, map, format: _ } => {
-                let snapshot = Snapshot { meta, snapshot: Box::new(map) };
+                let snapshot = Snapshot { meta, snapshot: map };
                 let Ok(response) = self.raft.install_full_snapshot(vote, snapshot).await else {
                     return RaftResponse::Stopped;
                 };
@@ -433,24 +449,27 @@ impl ControlPlane {
     /// leader is recorded at once.
     async fn append(&self, request: AppendEntriesRequest<Types>) -> RaftResponse {
         let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
-        let Ok(response) = self.raft.append_entries(request).await else { return RaftResponse::Stopped };
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.candidate.hear();
+        let Ok(result) = self.raft.append_entries(request).await else { return RaftResponse::Stopped };
+        if let Err(AppendError::HigherVote(vote)) = result {
+            return RaftResponse::Append(Appended::HigherVote(vote));
         }
-        let Some(claimed) = last.or(before).filter(|_| response.is_success()) else {
-            return RaftResponse::Append(response);
+        self.candidate.hear();
+        let claimed = match result {
+            Ok(Some(claimed)) => claimed,
+            Ok(None) => return RaftResponse::Append(Appended::Success),
+            Err(_) => return RaftResponse::Append(Appended::Conflict),
         };
         let has = match timeout(ENTRIES_WAIT, self.promises.until_has(&claimed)).await {
-            // openraft has no answer for "no entries at all", so a leader whose log begins here gets no answer yet.
+            // Released versions cannot take "no entries at all" for an answer, so a log that begins here gets none yet.
             Err(_) if last.is_some() && before.is_some_and(|before| self.promises.has(&before)) => {
-                return RaftResponse::Append(AppendEntriesResponse::PartialSuccess(before));
+                return RaftResponse::Append(Appended::PartialSuccess(before));
             }
             // Keep waiting: a leader that has given up asks again.
             Err(_) => timeout(APPEND_MAX, self.promises.until_has(&claimed)).await,
             has => has,
         };
         match has {
-            Ok(Ok(true)) => RaftResponse::Append(response),
+            Ok(Ok(true)) => RaftResponse::Append(Appended::Success),
             Ok(Err(_)) => RaftResponse::Stopped,
             // Another leader has replaced the entries, or the caller has stopped waiting.
             Ok(Ok(false)) | Err(_) => RaftResponse::Undecided,
@@ -458,7 +477,7 @@ impl ControlPlane {
     }
 
     /// Answers a node that stands for election.
-    async fn vote(&self, request: VoteRequest<Number>) -> RaftResponse {
+    async fn vote(&self, request: VoteRequest<Types>) -> RaftResponse {
         if let Some(own) = self.candidate.outbids(&request.vote) {
             return RaftResponse::Vote(VoteResponse::new(own, self.promises.last_entry(), false));
         }
@@ -473,11 +492,7 @@ impl ControlPlane {
     }
 
     /// Gives an answer once everything that it promises is on the disk.
-    async fn once_written(
-        &self,
-        answer: RaftResponse,
-        written: impl Future<Output = Result<(), StorageError>>,
-    ) -> RaftResponse {
+    async fn once_written(&self, answer: RaftResponse, written: impl Future<Output = io::Result<()>>) -> RaftResponse {
         match timeout(ANSWER_MAX, written).await {
             Ok(Ok(())) => answer,
             Ok(Err(_)) => RaftResponse::Stopped,
@@ -488,19 +503,22 @@ impl ControlPlane {
 
     /// Returns whether this node's part in the group has ended.
     pub fn has_ended(&self) -> bool {
-        self.raft.metrics().borrow().running_state.is_err()
+        self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
     /// Waits until this node's part in the group has ended, and returns the reason, which is usually a failed disk. The
     /// process should then stop. Also returns after [`shutdown`](Self::shutdown).
-    pub async fn failure(&self) -> Fatal<Number> {
-        let mut metrics = self.raft.metrics();
-        let ended = metrics.wait_for(|metrics| metrics.running_state.is_err()).await;
+    pub async fn failure(&self) -> Ended {
+        let ended = self.raft.metrics().wait_until(|metrics| metrics.running_state.is_err()).await;
         if let Some(error) = self.promises.failure() {
-            return Fatal::StorageError(error);
+            return Ended::Store(error.to_string());
         }
-        // If no reason is left to read, Raft has ended without a shutdown.
-        ended.ok().and_then(|metrics| metrics.running_state.clone().err()).unwrap_or(Fatal::Panicked)
+        match ended.map(|metrics| metrics.running_state) {
+            Ok(Err(Fatal::StorageError(error))) => Ended::Store(error.to_string()),
+            Ok(Err(Fatal::Stopped)) => Ended::Stopped,
+            // If no reason is left to read, Raft has ended without a shutdown.
+            _ => Ended::Panicked,
+        }
     }
 
     /// Ends this node's part in the group, and waits until the file is closed. Each step takes at most [`CLOSE_MAX`].
@@ -509,10 +527,8 @@ impl ControlPlane {
         if let Some([_, elections]) = &tasks {
             elections.abort();
         }
-        match timeout(CLOSE_MAX, self.raft.shutdown()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the control plane panicked"),
-            Err(_) => tracing::warn!("the control plane does not stop in time"),
+        if timeout(CLOSE_MAX, self.raft.shutdown()).await.is_err() {
+            tracing::warn!("the control plane does not stop in time");
         }
         for mut task in tasks.into_iter().flatten() {
             // The remaining task follows the metrics of openraft's core, and ends with it.
@@ -536,15 +552,17 @@ fn config() -> Arc<Config> {
     let milliseconds = |duration: Duration| duration.as_millis() as u64;
     Arc::new(Config {
         cluster_name: "region".to_owned(),
-        heartbeat_interval: milliseconds(OPENRAFT_HEARTBEAT),
-        // This node times its own heartbeats and elections: see `elections`.
+        heartbeat_interval: milliseconds(HEARTBEAT),
+        // This node decides by itself when it sends heartbeats, stands for election and steps down: see `elections`.
+        enable_tick: false,
         enable_heartbeat: false,
         enable_elect: false,
+        enable_leader_restore: Some(false),
+        removed_leader_step_down: StepDownPolicy::Never,
         election_timeout_min: milliseconds(ELECTION.0),
         election_timeout_max: milliseconds(ELECTION.1),
         install_snapshot_timeout: milliseconds(SNAPSHOT_MAX),
         max_payload_entries: ENTRIES_PER_MESSAGE,
-        replication_lag_threshold: ENTRIES_BEHIND_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_PER_SNAPSHOT),
         max_in_snapshot_log_to_keep: ENTRIES_KEPT,
         ..Config::default()

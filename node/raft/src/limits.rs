@@ -13,10 +13,6 @@ use node_cluster::limits::{BALLOT, ELECTION};
 /// witness does both half as often.
 pub const HEARTBEAT: Duration = BEAT;
 
-/// The heartbeat interval that openraft is told. Its timer cannot be stopped or put on the beat, so it runs seldom. All
-/// that it still does is to end the state of a leader that has left the group.
-pub const OPENRAFT_HEARTBEAT: Duration = Duration::from_secs(2);
-
 /// How long the leader waits for the answer to entries or a heartbeat. Then it sends them again.
 pub const APPEND_MAX: Duration = Duration::from_millis(50);
 
@@ -40,9 +36,6 @@ pub const ENTRIES_PER_SNAPSHOT: u64 = 500;
 
 /// Number of log entries that are kept after a snapshot, for followers that are slightly behind.
 pub const ENTRIES_KEPT: u64 = 200;
-
-/// Maximum entries that a follower may be behind; beyond that it gets a snapshot of the map instead.
-pub const ENTRIES_BEHIND_MAX: u64 = 1_000;
 
 /// Maximum entries in one message.
 pub const ENTRIES_PER_MESSAGE: u64 = 64;
@@ -94,4 +87,3 @@ const _: () = assert!(2 * HEARTBEAT.as_millis() + APPEND_MAX.as_millis() < ELECT
 const _: () = assert!(BALLOT.1.as_millis() <= ANSWER_MAX.as_millis());
 const _: () = assert!(PROPOSAL_MAX.as_millis() < ANSWER_MAX.as_millis());
 const _: () = assert!(SNAPSHOT_MAX.as_millis() <= ANSWER_MAX.as_millis());
-const _: () = assert!(ENTRIES_BEHIND_MAX > ENTRIES_PER_SNAPSHOT);

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use node_cluster::{Group, NodeId, Zones, choose_voters, choose_witness};
 use openraft::{
     ChangeMembers,
-    error::{ClientWriteError, RaftError},
+    async_runtime::WatchReceiver,
+    errors::{ClientWriteError, RaftError},
     raft::ClientWriteResponse,
 };
 use tokio::time::timeout;
@@ -44,7 +45,7 @@ impl ControlPlane {
     /// Returns the members, and the voters among them, as this node knows them.
     pub fn members(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<Number> = membership.voter_ids().collect();
         let members = || membership.nodes().map(|(number, member)| (*number, member.id));
@@ -104,7 +105,7 @@ impl ControlPlane {
     /// needed.
     pub(super) fn is_changing(&self) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = &metrics.membership_config;
         membership.membership().get_joint_config().len() > 1 || *membership.log_id() > metrics.last_applied
     }
@@ -112,7 +113,7 @@ impl ControlPlane {
     /// Returns the new voters while the old ones still decide with them.
     fn unfinished(&self) -> Option<BTreeSet<Number>> {
         let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         match &metrics.membership_config.membership().get_joint_config()[..] {
             [_, .., new] => Some(new.clone()),
             _ => None,
@@ -122,7 +123,7 @@ impl ControlPlane {
     /// Returns the members that have all or nearly all of the log, as the leader knows them.
     fn ready(&self) -> BTreeSet<NodeId> {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let wanted = metrics.last_log_index.unwrap_or_default().saturating_sub(ENTRIES_KEPT);
         let reached = |number| metrics.replication.as_ref()?.get(number)?.as_ref().map(|reached| reached.index);
         let members = metrics.membership_config.membership();
@@ -165,14 +166,13 @@ impl ControlPlane {
 }
 
 fn outcome(
-    changed: Result<ClientWriteResponse<Types>, RaftError<Number, ClientWriteError<Number, RaftNode>>>,
+    changed: Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>,
 ) -> Result<(), ChangeError> {
     match changed {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(ChangeError::NotLeader),
-        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
-            Err(ChangeError::Refused(error.to_string()))
-        }
+        Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(ChangeError::Undecided),
+        Err(RaftError::APIError(error)) => Err(ChangeError::Refused(error.to_string())),
         Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped),
     }
 }

@@ -16,11 +16,9 @@ use std::{
 use bus::{Bus, CallError, Channel};
 use node_cluster::{ClusterMap, MapCommand, NodeId, election::Heartbeats, limits::NODES_MAX};
 use openraft::{
-    error::{
-        Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
-    },
-    network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -33,7 +31,7 @@ use super::{
     format,
     limits::{APPEND_MAX, OWN_ENTRIES_WAIT, SNAPSHOT_MAX, UNREACHABLE_PAUSE},
     store::Promises,
-    types::{Number, Outcome, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
+    types::{LogId, Number, Outcome, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
 
 /// A message, and the member that it is for.
@@ -46,7 +44,7 @@ pub(super) struct Message {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Number>),
+    Vote(VoteRequest<Types>),
     Snapshot {
         vote: Vote,
         meta: SnapshotMeta,
@@ -73,8 +71,8 @@ impl Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftResponse {
-    Append(AppendEntriesResponse<Number>),
-    Vote(VoteResponse<Number>),
+    Append(Appended),
+    Vote(VoteResponse<Types>),
     Snapshot(Vote),
     Proposed(Outcome),
     /// The node does not lead, and has not taken the proposal.
@@ -87,13 +85,26 @@ pub(super) enum RaftResponse {
     Misdirected,
 }
 
+/// The answer to entries or a heartbeat.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Appended {
+    /// The member has all entries on its disk.
+    Success,
+    /// The member has the entries up to this one on its disk.
+    PartialSuccess(Option<LogId>),
+    /// The member lacks the entry that these entries follow.
+    Conflict,
+    /// The member follows a later leader or candidate.
+    HigherVote(Vote),
+}
+
 impl RaftResponse {
     /// Returns the vote of the member that answers, if the answer has it.
     fn vote_mut(&mut self) -> Option<&mut Vote> {
         match self {
-            Self::Append(AppendEntriesResponse::HigherVote(vote))
-            | Self::Vote(VoteResponse { vote, .. })
-            | Self::Snapshot(vote) => Some(vote),
+            Self::Append(Appended::HigherVote(vote)) | Self::Vote(VoteResponse { vote, .. }) | Self::Snapshot(vote) => {
+                Some(vote)
+            }
             _ => None,
         }
     }
@@ -110,8 +121,6 @@ pub(super) enum Failure {
     Misdirected,
     #[error("the answer does not match the request")]
     Confused,
-    #[error("the first entries are not on the disk of this node yet")]
-    HeldBack,
     #[error("the disk of this node is stuck")]
     Stuck,
 }
@@ -220,62 +229,51 @@ pub(super) struct Client {
     member: RaftNode,
 }
 
-type RpcError = RPCError<Number, RaftNode, RaftError<Number>>;
+type RpcError = RPCError<Types>;
 
 impl Client {
-    /// Removes the entries that are not on this node's disk yet, and returns whether there were any. Even without
-    /// entries the request is a heartbeat: the disk may be slow, but the follower has to hear that there is a leader.
-    async fn hold_back(&self, request: &mut AppendEntriesRequest<Types>) -> bool {
-        let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return false };
+    /// Removes the entries that are not on this node's disk yet. Even without entries the request is a heartbeat: the
+    /// disk may be slow, but the follower has to hear that there is a leader.
+    async fn hold_back(&self, request: &mut AppendEntriesRequest<Types>) {
+        let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return };
         let promises = &self.network.promises;
-        if matches!(timeout(OWN_ENTRIES_WAIT, promises.until_has(&last)).await, Ok(Ok(true))) {
-            return false;
-        }
+        _ = timeout(OWN_ENTRIES_WAIT, promises.until_has(&last)).await;
         let there = request.entries.iter().take_while(|entry| promises.has(&entry.log_id)).count();
         request.entries.truncate(there);
-        true
     }
 }
 
-impl RaftNetwork<Types> for Client {
+impl RaftNetworkV2<Types> for Client {
+    type SnapshotData = Vec<u8>;
+
     async fn append_entries(
         &mut self,
         mut request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Number>, RpcError> {
+    ) -> Result<AppendResult<Types>, RpcError> {
         if self.network.promises.is_stuck() {
             return Err(Unreachable::new(&Failure::Stuck).into());
         }
         let until = Instant::now() + APPEND_MAX;
-        let is_part = self.hold_back(&mut request).await;
-        let entries = request.entries.len() as u64;
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        self.hold_back(&mut request).await;
+        let (before, last) = (request.prev_log_id, request.last_log_id());
         match self.network.ask(&self.member, Request::Append(request), until - Instant::now()).await {
-            Ok(RaftResponse::Append(AppendEntriesResponse::Success)) if is_part => match last {
-                Some(_) => Ok(AppendEntriesResponse::PartialSuccess(last)),
-                // The log begins with the entries that are held back. openraft tries again.
-                None => Err(NetworkError::new(&Failure::HeldBack).into()),
-            },
-            Ok(RaftResponse::Append(response)) => {
-                if response.is_success() && last == self.network.promises.last_entry() {
+            Ok(RaftResponse::Append(Appended::Success)) => {
+                if last == self.network.promises.last_entry() {
                     self.network.heartbeats().handle_agreed(self.member.id.raft_number());
                 }
-                Ok(response)
+                Ok(Ok(last))
             }
-            // Send half as many entries. Entries that were read from the log fit into a message, but those in memory
-            // may not.
-            Err(Failure::Call(CallError::TooLong(_))) => {
-                Err(PayloadTooLarge::new_entries_hint(entries.div_ceil(2)).into())
+            Ok(RaftResponse::Append(Appended::PartialSuccess(has))) if (before..=last).contains(&has) => Ok(Ok(has)),
+            Ok(RaftResponse::Append(Appended::Conflict)) if let Some(log_id) = before => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
+            Ok(RaftResponse::Append(Appended::HigherVote(vote))) => Ok(Err(AppendError::HigherVote(vote))),
             other => Err(rpc_error(other)),
         }
     }
 
-    async fn vote(
-        &mut self,
-        request: VoteRequest<Number>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Number>, RpcError> {
+    async fn vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, RpcError> {
         match self.network.ask(&self.member, Request::Vote(request), option.hard_ttl()).await {
             // A candidate that counts votes relies on its own vote as well, so that has to be on the disk.
             Ok(RaftResponse::Vote(response)) => match self.network.promises.until_voted().await {
@@ -292,8 +290,8 @@ impl RaftNetwork<Types> for Client {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<Number>, StreamingError<Types, Fatal<Number>>> {
-        let request = Request::Snapshot { vote, meta: snapshot.meta, map: *snapshot.snapshot, format: format::MAP };
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let request = Request::Snapshot { vote, meta: snapshot.meta, map: snapshot.snapshot, format: format::MAP };
         let answer = tokio::select! {
             closed = cancel => return Err(closed.into()),
             answer = self.network.ask(&self.member, request, SNAPSHOT_MAX) => answer,
@@ -304,8 +302,8 @@ impl RaftNetwork<Types> for Client {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
     }
 }
 

@@ -12,15 +12,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node_cluster::control::{GroupStatus, Loss};
-use openraft::{
-    CommittedLeaderId, EntryPayload, Membership,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-};
+use openraft::{EntryPayload, Membership, async_runtime::WatchReceiver, raft::AppendEntriesRequest};
 
 use super::{
     ControlPlane,
     network::Request,
-    types::{Entry, LogId, Number, RaftNode, Vote},
+    types::{Entry, LeaderId, LogId, Number, RaftNode, Vote},
 };
 
 /// Why a region does not continue without the nodes that an operator reported as lost.
@@ -63,7 +60,7 @@ impl ControlPlane {
         let (me, lost) = (self.me.raft_number(), lost.iter().map(|id| id.raft_number()).collect::<BTreeSet<_>>());
         let (configs, members, term) = {
             let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let members: BTreeMap<Number, RaftNode> =
                 membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
@@ -92,9 +89,10 @@ impl ControlPlane {
         last: LogId,
         members: BTreeMap<Number, RaftNode>,
     ) -> Result<(), OutliveError> {
-        let log_id = LogId::new(CommittedLeaderId::new(term, leader), last.index + 1);
+        let log_id = LogId::new(LeaderId { term, node_id: leader }, last.index + 1);
         let voters = BTreeSet::from([self.me.raft_number()]);
-        let entry = Entry { log_id, payload: EntryPayload::Membership(Membership::new(vec![voters], members)) };
+        let membership = Membership::new(vec![voters], members).map_err(|_| OutliveError::NoMember)?;
+        let entry = Entry { log_id, payload: EntryPayload::Membership(membership) };
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(term, leader),
             prev_log_id: Some(last),
@@ -102,8 +100,8 @@ impl ControlPlane {
             leader_commit: Some(log_id),
         };
         match self.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => Ok(()),
-            Ok(_) | Err(_) => Err(OutliveError::Disturbed),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(OutliveError::Disturbed),
         }
     }
 

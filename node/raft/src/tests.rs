@@ -17,12 +17,12 @@ use node_cluster::{
     choose_voters, control::Loss,
 };
 use node_protocol::slot::{Slot, SlotSet};
-use openraft::raft::VoteRequest;
+use openraft::{async_runtime::WatchReceiver, raft::VoteRequest};
 use tempfile::TempDir;
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
-use super::{ControlPlane, ProposeError, recovery::OutliveError, types::Vote};
+use super::{ControlPlane, Ended, ProposeError, recovery::OutliveError, types::Vote};
 
 #[tokio::test]
 async fn a_region_agrees_and_survives_its_leader() {
@@ -128,17 +128,17 @@ async fn unfinished_change_of_voters_is_completed() {
     // The caller gives up while both sets of voters decide.
     let voters = newcomers.iter().map(|node| node.id).chain([nodes[0].id]).collect();
     let mut metrics = plane.raft.server_metrics();
-    let is_joint = |metrics: &openraft::metrics::RaftServerMetrics<_, _>| {
+    let is_joint = |metrics: &openraft::metrics::RaftServerMetrics<super::Types>| {
         metrics.membership_config.membership().get_joint_config().len() == 2
     };
     tokio::select! {
         biased;
-        joint = metrics.wait_for(is_joint) => drop(joint.unwrap()),
+        joint = metrics.wait_until(is_joint) => drop(joint.unwrap()),
         changed = plane.set_voters(&voters) => panic!("the change completed at once: {changed:?}"),
     }
     assert!(plane.is_changing());
     let settled = async {
-        while is_joint(&metrics.borrow()) {
+        while is_joint(&metrics.borrow_watched()) {
             _ = plane.settle(&BTreeMap::new(), BTreeMap::new()).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -230,7 +230,7 @@ async fn a_new_member_gets_a_snapshot_if_the_log_was_purged() {
     let plane = &nodes[0].plane;
     plane.raft.trigger().snapshot().await.unwrap();
     plane.raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.snapshot.is_some(), "a snapshot").await.unwrap();
-    let applied = plane.raft.metrics().borrow().last_applied.unwrap().index;
+    let applied = plane.raft.metrics().borrow_watched().last_applied.unwrap().index;
     plane.raft.trigger().purge_log(applied).await.unwrap();
     plane.raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "a purge").await.unwrap();
 
@@ -287,7 +287,7 @@ async fn a_full_disk_stops_the_control_plane_without_a_panic() {
     is_full.store(true, Relaxed);
     let proposed = plane.propose(&weight(50), PATIENCE).await;
     assert!(matches!(proposed, Err(ProposeError::Stopped)), "{proposed:?}");
-    assert!(matches!(plane.failure().await, openraft::error::Fatal::StorageError(_)));
+    assert!(matches!(plane.failure().await, Ended::Store(_)));
     assert_eq!(plane.map().borrow().epoch(), Epoch(1));
     assert!(!plane.leadership().borrow().is_mine);
     plane.shutdown().await;
@@ -397,7 +397,7 @@ impl Node {
         self.listening.await.unwrap().unwrap();
         self.plane.shutdown().await;
         self.bus.shutdown().await;
-        assert!(matches!(self.plane.failure().await, openraft::error::Fatal::Stopped));
+        assert!(matches!(self.plane.failure().await, Ended::Stopped));
         (self.folder, self.id)
     }
 }

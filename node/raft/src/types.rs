@@ -3,7 +3,10 @@
 use std::fmt;
 
 use node_cluster::{Id, MapCommand, MapEvent, NodeId, Refused};
+use openraft::alias;
 use serde::{Deserialize, Serialize};
+
+use super::store::MapMachine;
 
 openraft::declare_raft_types!(
     /// A group that replicates the cluster's map.
@@ -11,7 +14,6 @@ openraft::declare_raft_types!(
         D = Proposal,
         R = Applied,
         Node = RaftNode,
-        SnapshotData = Vec<u8>,
 );
 
 /// A command as it is written to the log.
@@ -31,6 +33,12 @@ impl Proposal {
     /// Creates a proposal in the format of this version.
     pub(crate) const fn new(command: MapCommand, term: Option<u64>) -> Self {
         Self { command, term, format: super::format::ENTRY }
+    }
+}
+
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.command)
     }
 }
 
@@ -64,10 +72,11 @@ impl fmt::Display for RaftNode {
 }
 
 pub(crate) type Number = u64;
-pub(crate) type Entry = openraft::Entry<Types>;
-pub(crate) type LogId = openraft::LogId<Number>;
-pub(crate) type Vote = openraft::Vote<Number>;
-pub(crate) type Membership = openraft::StoredMembership<Number, RaftNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Number, RaftNode>;
-pub(crate) type Snapshot = openraft::Snapshot<Types>;
-pub(crate) type StorageError = openraft::StorageError<Number>;
+pub(crate) type Raft = openraft::Raft<Types, MapMachine>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type LeaderId = alias::CommittedLeaderIdOf<Types>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
+pub(crate) type Membership = alias::StoredMembershipOf<Types>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
+pub(crate) type Snapshot = alias::SnapshotOf<Types, Vec<u8>>;

@@ -125,8 +125,8 @@ struct Instruction {
 }
 
 impl Instruction {
-    fn new(bytes: &[u8]) -> Self {
-        let word = u32::from_ne_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
+    fn new(bytes: &[u8; 4]) -> Self {
+        let word = u32::from_ne_bytes(*bytes);
         Self { operation: word & 0x3f, a: word >> 6 & 0xff, b: word >> 23, c: word >> 14 & 0x1ff }
     }
 
@@ -147,7 +147,7 @@ enum Use {
 
 /// Returns whether the instructions of one function only read. `uses` belongs to its constants.
 fn reads(instructions: &[u8], uses: &[Use]) -> bool {
-    let at = |start: usize| instructions[start..].chunks_exact(4).map(Instruction::new);
+    let at = |start: usize| instructions[start..].as_chunks().0.iter().map(Instruction::new);
     at(0).enumerate().all(|(index, instruction)| match instruction.operation {
         operation::SET_GLOBAL => false,
         operation::GET_GLOBAL => match uses.get(instruction.constant()) {

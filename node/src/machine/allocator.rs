@@ -1,4 +1,4 @@
-//! The allocator, and its settings that are only available through its C interface.
+//! The allocator and its settings.
 //!
 //! mimalloc is fast without tuning. The store keeps its data in a heap of its own; the allocator serves buffers,
 //! replies and tables, whose sizes suit it well.
@@ -9,26 +9,20 @@
 //! MB stayed, but only 19 MB with this option off. Under a load of values that change their sizes, the resident set is
 //! 15% smaller.
 
-#![allow(unsafe_code, reason = "mimalloc has no safe interface for its settings")]
-
 use std::sync::Mutex;
 
-use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
+use mimalloc::sys::mi_option_page_reclaim_on_free;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// `mi_option_page_reclaim_on_free` in the header of mimalloc 3. The crate has no name for it.
-const PAGE_RECLAIM_ON_FREE: mi_option_t = 35;
 /// No thread takes over a page when it frees a block in it. The page is returned when its last block is freed, by any
 /// thread.
 const NEVER: core::ffi::c_long = -1;
 
 /// Configures mimalloc to release a page whichever thread frees it. Has to be called before the workers start.
 pub(crate) fn configure() {
-    // SAFETY: the option exists in mimalloc 3, which the manifest requires, and accepts this value. The call stores a
-    // number that frees read. Another thread would read the old or the new number, and both are valid.
-    unsafe { mi_option_set(PAGE_RECLAIM_ON_FREE, NEVER) }
+    mimalloc::option_set(mi_option_page_reclaim_on_free, NEVER);
 }
 
 /// Gives mimalloc a first arena that never has huge pages. Has to be called before the first allocation.
@@ -36,17 +30,16 @@ pub(crate) fn configure() {
 /// Threads and tables begin there, with many gaps. Once a process allows huge pages, the kernel would fill these gaps
 /// in the background: 16 MB, for no measurable gain in speed. If the system refuses a step, only this saving is lost.
 #[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "memory that was mapped here is handed to the allocator")]
 pub(crate) fn begin_with_small_pages() {
-    use std::ptr::null_mut;
+    use std::ptr::{NonNull, null_mut};
 
-    use libmimalloc_sys::{mi_manage_os_memory_ex, mi_process_init};
+    use mimalloc::{Arena, ExternalMemory, sys::mi_process_init};
     use rustix::{
-        mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous},
+        mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap},
         process::{Resource, getrlimit},
     };
 
-    /// The smallest arena, and room to align it.
-    const BYTES: usize = (32 << 20) + (64 << 10);
     if getrlimit(Resource::As).current.is_some() {
         // Addresses are limited. glibc would reserve 64 MiB of them for each thread, until none are left for stacks and
         // data, although it serves almost nothing here.
@@ -57,18 +50,26 @@ pub(crate) fn begin_with_small_pages() {
         };
         return;
     }
+    let (bytes, alignment) = (Arena::min_size(), Arena::min_alignment());
     let access = ProtFlags::READ | ProtFlags::WRITE;
     // SAFETY: without an address, the mapping replaces nothing.
-    let Ok(start) = (unsafe { mmap_anonymous(null_mut(), BYTES, access, MapFlags::PRIVATE) }) else { return };
-    // SAFETY: this advice changes no content.
-    _ = unsafe { madvise(start, BYTES, Advice::LinuxNoHugepage) };
+    let Ok(room) = (unsafe { mmap_anonymous(null_mut(), bytes + alignment, access, MapFlags::PRIVATE) }) else {
+        return;
+    };
+    let before = room.addr().next_multiple_of(alignment) - room.addr();
+    let start = room.wrapping_byte_add(before);
+    // SAFETY: nothing uses the mapping yet, and the advice changes no content.
+    unsafe {
+        _ = munmap(room, before);
+        _ = munmap(start.wrapping_byte_add(bytes), alignment - before);
+        _ = madvise(start, bytes, Advice::LinuxNoHugepage);
+    }
     // SAFETY: mimalloc initialises itself only once, however often this is called.
     unsafe { mi_process_init() };
-    let (is_committed, is_pinned, is_zero, any_node, is_exclusive) = (true, false, true, -1, false);
-    // SAFETY: the mapping is as described, is never removed, and has no other user. The arena's id is optional.
-    unsafe {
-        mi_manage_os_memory_ex(start, BYTES, is_committed, is_pinned, is_zero, any_node, is_exclusive, null_mut())
-    };
+    let Some(start) = NonNull::new(start.cast()) else { return };
+    let memory = ExternalMemory { exclusive: false, committed: true, zeroed: true, pinned: false, numa_node: None };
+    // SAFETY: the mapping is as described, is never removed, and has no other user.
+    unsafe { Arena::from_external_memory(NonNull::slice_from_raw_parts(start, bytes), memory) };
 }
 
 /// Returns the free pages of all threads to the system, on the calling thread.
@@ -79,24 +80,5 @@ pub(crate) fn give_back() {
     // While one thread purges, mimalloc lets all others return without doing so.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock();
-    // SAFETY: any thread may call this at any time. It touches only memory that is free.
-    unsafe { mi_collect(true) }
-}
-
-#[cfg(test)]
-mod tests {
-    use libmimalloc_sys::mi_option_get;
-
-    use super::{NEVER, PAGE_RECLAIM_ON_FREE, configure};
-
-    /// Another version of mimalloc may number its options differently.
-    #[test]
-    fn option_numbers_match_this_version_of_mimalloc() {
-        // SAFETY: the options exist, and reading one changes nothing.
-        let values = || unsafe { mi_option_get(PAGE_RECLAIM_ON_FREE) };
-        // Either the defaults, or the values that another test in this process has set.
-        assert!([0, NEVER].contains(&values()), "{:?}", values());
-        configure();
-        assert_eq!(values(), NEVER);
-    }
+    mimalloc::collect(true);
 }

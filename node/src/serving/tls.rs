@@ -71,21 +71,23 @@ pub(super) async fn in_turns<T>(handshake: impl Future<Output = io::Result<T>>, 
 /// certificates name no users.
 pub(super) fn user_names(connection: &ServerConnection, field: CertificateField) -> Option<Vec<String>> {
     let own = connection.peer_certificates()?.first().filter(|_| field != CertificateField::Off)?;
-    let Ok(Certificate { tbs_certificate: own, .. }) = Certificate::from_der(own) else { return Some(Vec::new()) };
+    let Ok(certificate) = Certificate::from_der(own) else { return Some(Vec::new()) };
+    let own = certificate.tbs_certificate();
     if field == CertificateField::CommonName {
-        let values = own.subject.0.iter().flat_map(|part| part.0.iter()).filter(|it| it.oid == CN).map(|it| &it.value);
+        let values = own.subject().iter().filter(|it| it.oid == CN).map(|it| &it.value);
         // The other types of strings would have to be converted.
         let texts =
             values.filter(|value| matches!(value.tag(), Tag::Utf8String | Tag::PrintableString | Tag::Ia5String));
         return Some(texts.filter_map(|text| String::from_utf8(text.value().to_vec()).ok()).collect());
     }
-    let names = own.get::<SubjectAltName>().ok().flatten().into_iter().flat_map(|(_, names)| names.0);
+    let names = own.get_extension::<SubjectAltName>().ok().flatten().into_iter().flat_map(|(_, names)| names.0);
     let uri = |name| if let GeneralName::UniformResourceIdentifier(uri) = name { Some(uri.to_string()) } else { None };
     Some(names.filter_map(uri).collect())
 }
 
 fn server_config(files: TlsFiles<'_>) -> Result<Arc<ServerConfig>, TlsError> {
     let (chain, key) = identity(files.cert, files.key)?;
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = match files.ca {

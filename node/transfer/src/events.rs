@@ -3,7 +3,7 @@
 //! Events name only keys. There are none for FLUSHALL, FLUSHDB and SWAPDB, nor for deliveries and acknowledgements in
 //! streams. Those of a time without a connection are lost, and a failover has none, so a comparison follows both.
 
-use std::{collections::VecDeque, convert::Infallible};
+use std::collections::VecDeque;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_protocol::resp::Value;
@@ -56,7 +56,7 @@ impl Listener {
         }
     }
 
-    async fn follow(&mut self, changes: &Changes) -> Result<Infallible> {
+    async fn follow(&mut self, changes: &Changes) -> Result<!> {
         // When each PING was sent. Its reply comes after the events of all earlier changes.
         let (mut pings, mut next_ping) = (VecDeque::new(), Instant::now());
         loop {

@@ -103,7 +103,7 @@ impl Replica {
         }
     }
 
-    async fn follow(&mut self, changes: &Changes) -> Result<std::convert::Infallible> {
+    async fn follow(&mut self, changes: &Changes) -> Result<!> {
         if let Some(asked) = self.session.awaits_copy {
             self.copies += 1;
             self.read_copy(changes).await?;

@@ -46,6 +46,7 @@ impl Tls {
         fs::write(&key, made.signing_key.serialize_pem())?;
         let mut roots = RootCertStore::empty();
         roots.add(made.cert.der().clone())?;
+        #[expect(deprecated, reason = "the same provider as the servers")]
         let client = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
         Ok(Self { client, cert, key, _folder: folder })
     }

@@ -10,7 +10,7 @@ use std::{path::Path, process::Command, thread};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Lab, Region, fail_over, is_missing, node_js, of_one_node, operate, python, until, verify, with_lab,
+    Lab, Region, clients, fail_over, is_missing, node_js, of_one_node, operate, python, until, verify, with_lab,
 };
 use redis::{Connection, cmd};
 
@@ -102,10 +102,17 @@ fn examples_query_the_database_once_for_each_row() {
         command.args(words).current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/caching"));
         command
     };
-    let (java, typescript) = (|| Command::new("java"), || with(node_js(), &["--require=sucrase/register/ts"]));
+    let java = || Command::new("java");
+    // A module finds its libraries next to itself.
+    let module = tempfile::tempdir().unwrap();
+    let typescript = module.path().join("read_through.mts");
+    std::fs::write(&typescript, include_str!("../../../node/caching/read_through.ts")).unwrap();
+    if let Some(clients) = clients() {
+        std::os::unix::fs::symlink(clients.join("node_modules"), module.path().join("node_modules")).unwrap();
+    }
     let examples = [
         ("redis-py", with(python(), &["-c", "import redis"]), with(python(), &["read_through.py"])),
-        ("TypeScript", with(typescript(), &["-e", "require('redis')"]), with(typescript(), &["read_through.ts"])),
+        ("TypeScript", with(node_js(), &["-e", "require('redis')"]), with(node_js(), &[typescript.to_str().unwrap()])),
         ("Redigo", with(go(), &["list", "github.com/gomodule/redigo/redis"]), with(go(), &["run", "read_through.go"])),
         ("a JDK", with(Command::new("javac"), &["-version"]), with(java(), &["ReadThrough.java"])),
     ];

@@ -222,7 +222,7 @@ impl Summary {
             sent: envelope.sent.ntp64(),
             seen: envelope.seen.as_ref().map_or_else(Row::default, SeenRow::to_wire),
             body,
-            fragment: Some(fragment).filter(|_| !fragment.is_empty() || has_sections),
+            fragment: (!fragment.is_empty() || has_sections).then_some(fragment),
             sections: has_sections.then(|| sections.iter().map(Section::to_wire).collect()),
             dates: envelope.dates.iter().map(|(of, it)| (of.bits(), it.until.ntp64(), it.sent.ntp64())).collect(),
         };

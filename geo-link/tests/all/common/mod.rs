@@ -173,7 +173,7 @@ async fn forward(
 /// Subtracts `count` bytes from the fuse. Returns whether any are left.
 fn burn(fuse: &AtomicUsize, count: usize) -> bool {
     let left = |left: usize| if left == usize::MAX { left } else { left.saturating_sub(count) };
-    fuse.fetch_update(Relaxed, Relaxed, |before| Some(left(before))).is_ok_and(|before| before > count)
+    fuse.try_update(Relaxed, Relaxed, |before| Some(left(before))).is_ok_and(|before| before > count)
 }
 
 /// Regions and the cables between them.

@@ -53,7 +53,7 @@ impl FromStr for Id {
         }
         let digit = |byte: u8| char::from(byte).to_digit(16).ok_or(ParseIdError);
         let mut bytes = [0; Self::BYTES];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
             *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
         }
         Ok(Self(bytes))

@@ -236,7 +236,7 @@ fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation, event: &'st
 }
 
 /// A name. In a union it has its hash, which is quicker to compare.
-type Hashed = (u64, SmallVec<[u8; 16]>);
+type Hashed = (u64, SmallVec<u8, 16>);
 
 /// Holds these keys, and returns the combination of their sets.
 fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) -> Result<Vec<Hashed>, CommandError> {
@@ -254,8 +254,8 @@ fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) ->
             Operation::Intersection | Operation::Difference if index > 0 => {
                 names.retain(|(_, name): &Hashed| set.value(name).is_some() == (operation == Operation::Intersection));
             }
-            Operation::Union => names.extend(set.iter().map(|(name, _)| (hash_of(name), SmallVec::from_slice(name)))),
-            _ => names.extend(set.iter().map(|(name, _)| (0, SmallVec::from_slice(name)))),
+            Operation::Union => names.extend(set.iter().map(|(name, _)| (hash_of(name), SmallVec::from(name)))),
+            _ => names.extend(set.iter().map(|(name, _)| (0, SmallVec::from(name)))),
         };
         keyspace.with(key, |mut key| key.peek_collection(Set).map(add))?;
         if operation == Operation::Union && (index.is_power_of_two() || index == last) {

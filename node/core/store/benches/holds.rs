@@ -156,7 +156,7 @@ impl Run {
         let (at, soon) = (run.store.address(key), Expiry::at_unix_ms(NOON.unix_ms() + 9));
         let index = run.store.stripe_of(at.slot);
         for number in 0..=MEMBERS {
-            let (name, expiry) = (format!("member:{number:012}"), Some(soon).filter(|_| number > 0));
+            let (name, expiry) = (format!("member:{number:012}"), (number > 0).then_some(soon));
             let add = |edit: &mut Edit<'_>| edit.put_field(name.as_bytes(), &number.to_be_bytes(), expiry);
             run.hold("grow", index, |stripe| stripe.edit(at, key, (Shape::Hash, false), NOON, add)).unwrap();
         }

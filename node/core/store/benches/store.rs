@@ -49,7 +49,7 @@ fn get_hit(bencher: Bencher<'_, '_>, size: usize) {
 #[divan::bench(sample_count = 20, args = SIZES)]
 fn get_ten(bencher: Bencher<'_, '_>, size: usize) {
     let (store, keys) = (filled(size), shuffled(size));
-    let mut turn = keys.chunks_exact(10).cycle();
+    let mut turn = keys.as_chunks::<10>().0.iter().cycle();
     bencher.counter(ItemsCount::new(BATCH)).bench_local(|| {
         for ten in turn.by_ref().take(BATCH / 10) {
             let mut keyspace = Keyspace::new(&store, NOW);

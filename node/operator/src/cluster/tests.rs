@@ -154,7 +154,7 @@ async fn the_status_covers_all_nodes() {
     let region = Region::founded(2, 1).await;
     region.world().introductions[3].keys = 17;
     let (operator, sink) = (region.operator().await, Sink::default());
-    status::status(&operator, &mut sink.output()).await.unwrap();
+    assert_eq!(status::status(&operator, &mut sink.output()).await.unwrap(), std::process::ExitCode::SUCCESS);
     let status = &sink.lines()[0];
     assert_eq!((&status["epoch"], &status["is_covered"]), (&1.into(), &true.into()));
     let shard = &status["shards"][1];

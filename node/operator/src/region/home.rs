@@ -144,8 +144,8 @@ async fn look(region: &mut Region, node: &str, keys: &Keys) -> anyhow::Result<Se
     let database = keys.database.map_or(Value::Null, |number| Value::Integer(number.into()));
     let found = replies::list(&reply).into_iter().flatten().find_map(|rule| {
         let field = |name: &str| {
-            let mut pairs = replies::list(rule)?.chunks_exact(2);
-            pairs.find(|pair| replies::bytes(&pair[0]) == Some(name.as_bytes())).map(|pair| &pair[1])
+            let mut pairs = replies::list(rule)?.as_chunks().0.iter();
+            pairs.find(|[key, _]| replies::bytes(key) == Some(name.as_bytes())).map(|[_, value]| value)
         };
         let is_wanted = replies::text(field("starts_with")?)? == keys.starts_with && *field("database")? == database;
         is_wanted.then_some(Seen { home: replies::text(field("home")?)?, problem: replies::text(field("problem")?) })

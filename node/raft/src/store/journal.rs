@@ -245,9 +245,8 @@ impl Journal {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::{Change, Journal, LogId, Vote};
+    use crate::types::LeaderId;
 
     #[test]
     fn vote_is_urgent_but_its_grant_is_not() {
@@ -307,6 +306,6 @@ mod tests {
     }
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, 1), index)
+        LogId::new(LeaderId { term, node_id: 1 }, index)
     }
 }

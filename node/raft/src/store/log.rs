@@ -1,17 +1,17 @@
 //! openraft's interface to the log and the vote. It uses the journal, so openraft never waits for the disk.
 
-use std::{fmt::Debug, ops::RangeBounds};
+use std::{fmt::Debug, io, ops::RangeBounds};
 
 use openraft::{
-    AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError,
-    storage::{LogFlushed, RaftLogStorage},
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
 
 use super::{
     super::{
         format,
         limits::ENTRIES_BYTES_MAX,
-        types::{Entry, LogId, StorageError, Types, Vote},
+        types::{Entry, LogId, Types, Vote},
     },
     Disk,
 };
@@ -26,10 +26,9 @@ impl LogStore {
     }
 
     /// Returns the entries of a range, up to `bytes_max` in total, but at least one.
-    fn read(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    fn read(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let entries = self.0.look(|journal| journal.entries(range, bytes_max));
-        let decoded = entries.iter().map(|bytes| format::decode(bytes)).collect::<Result<_, _>>();
-        decoded.map_err(|error| StorageIOError::read_logs(AnyError::new(&error)).into())
+        entries.iter().map(|bytes| format::decode(bytes).map_err(io::Error::other)).collect()
     }
 }
 
@@ -37,11 +36,15 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         self.read(range, usize::MAX)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.0.look(super::Journal::vote))
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start..end, ENTRIES_BYTES_MAX)
     }
 }
@@ -49,7 +52,7 @@ impl RaftLogReader<Types> for LogStore {
 impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let (last_purged_log_id, last_log_id) = self.0.look(|journal| (journal.purged(), journal.last()));
         Ok(LogState { last_purged_log_id, last_log_id })
     }
@@ -58,42 +61,38 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.0.change(|journal| journal.save_vote(*vote))
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.0.look(super::Journal::vote))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.0.change(|journal| journal.save_committed(committed))
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.0.look(super::Journal::committed))
     }
 
-    /// Reports the entries as flushed at once, because openraft 0.9 waits for that inside its core. Promises that
+    /// Reports the entries as flushed at once, so that a member on a slow disk still answers its leader. Promises that
     /// depend on the disk wait elsewhere (see the top of `store`).
-    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<Types>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let encode = |entry: Entry| Ok((entry.log_id, format::encode(&entry)?));
         let entries = entries.into_iter().map(encode).collect::<Result<Vec<_>, rmp_serde::encode::Error>>();
-        let entries = entries.map_err(|error| StorageIOError::write_logs(AnyError::new(&error)))?;
+        let entries = entries.map_err(io::Error::other)?;
         self.0.change(|journal| journal.append(entries))?;
-        flushed.log_io_completed(Ok(()));
+        flushed.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
-        self.0.change(|journal| journal.truncate(since.index))
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.0.change(|journal| journal.truncate(last.map_or(0, |last| last.index + 1)))
     }
 
-    async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.0.change(|journal| journal.purge(upto))
     }
 }

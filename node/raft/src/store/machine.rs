@@ -4,18 +4,20 @@
 //! and are applied again at the start. A command that the map refuses has an outcome like any other. Each applied
 //! command publishes the new map.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
+use futures_util::{Stream, TryStreamExt};
 use node_cluster::{ClusterMap, Refused};
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError, storage::RaftStateMachine};
+use openraft::{
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
+};
 use tokio::sync::watch;
 
 use super::{
     super::{
         format,
-        types::{
-            Applied, Entry, LogId, Membership, Number, Proposal, RaftNode, Snapshot, SnapshotMeta, StorageError, Types,
-        },
+        types::{Applied, Entry, LogId, Membership, Proposal, Snapshot, SnapshotMeta, Types},
     },
     Disk,
     journal::Kept,
@@ -33,11 +35,11 @@ pub(crate) struct MapMachine {
 
 impl MapMachine {
     /// Restores the state of the latest snapshot.
-    pub(crate) async fn open(disk: Disk, published: watch::Sender<Arc<ClusterMap>>) -> Result<Self, StorageError> {
+    pub(crate) async fn open(disk: Disk, published: watch::Sender<Arc<ClusterMap>>) -> io::Result<Self> {
         let mut machine =
             Self { disk, applied: None, membership: Membership::default(), map: Arc::default(), published };
         if let Some(kept) = machine.kept() {
-            let map = format::decode(&kept.map).map_err(|error| unreadable(&kept.meta, &error))?;
+            let map = format::decode(&kept.map).map_err(io::Error::other)?;
             machine.become_snapshot(&kept.meta, map);
         }
         Ok(machine)
@@ -51,6 +53,16 @@ impl MapMachine {
         (self.applied, self.membership) = (meta.last_log_id, meta.last_membership.clone());
         self.map = Arc::new(map);
         self.publish();
+    }
+
+    /// Applies an entry that is decided.
+    pub(super) async fn carry_out(&mut self, entry: Entry) -> io::Result<Applied> {
+        // A leader that is the only voter decides alone, possibly before the entry is on its disk.
+        self.disk.promises().until_has_own(&entry.log_id).await?;
+        if !format::knows(&entry) {
+            return Err(io::Error::other("a later version wrote this entry: upgrade this node to that version"));
+        }
+        Ok(self.apply_entry(entry))
     }
 
     fn apply_entry(&mut self, entry: Entry) -> Applied {
@@ -76,68 +88,54 @@ impl MapMachine {
         self.published.send_replace(self.map.clone());
     }
 
-    fn keep(&self, kept: Kept) -> Result<(), StorageError> {
+    fn keep(&self, kept: Kept) -> io::Result<()> {
         self.disk.change(|journal| journal.keep(kept))
     }
 }
 
 impl RaftSnapshotBuilder<Types> for MapMachine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let meta = SnapshotMeta {
-            last_log_id: self.applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: self.applied.map_or_else(String::new, |applied| applied.to_string()),
-        };
-        let map = format::encode(&*self.map)
-            .map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)))?;
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
+        let map = format::encode(&*self.map).map_err(io::Error::other)?;
         self.keep(Kept { meta: meta.clone(), map: map.clone() })?;
-        Ok(Snapshot { meta, snapshot: Box::new(map) })
+        Ok(Snapshot { meta, snapshot: map })
     }
 }
 
 impl RaftStateMachine<Types> for MapMachine {
     type SnapshotBuilder = Self;
+    type SnapshotData = Vec<u8>;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId>, openraft::StoredMembership<Number, RaftNode>), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let entries: Vec<_> = entries.into_iter().collect();
-        // A leader that is the only voter decides alone, possibly before the entries are on its disk.
-        self.disk.promises().until_has_own(&entries).await?;
-        if let Some(entry) = entries.iter().find(|entry| !format::knows(entry)) {
-            let error = AnyError::error("a later version wrote this entry: upgrade this node to that version");
-            return Err(StorageIOError::apply(entry.log_id, error).into());
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let applied = self.carry_out(entry).await?;
+            if let Some(responder) = responder {
+                responder.send(applied);
+            }
         }
-        Ok(entries.into_iter().map(|entry| self.apply_entry(entry)).collect())
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Box<Vec<u8>>) -> Result<(), StorageError> {
-        let map = format::decode(&snapshot).map_err(|error| unreadable(meta, &error))?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
+        let map = format::decode(&snapshot).map_err(io::Error::other)?;
         self.become_snapshot(meta, map);
-        self.keep(Kept { meta: meta.clone(), map: *snapshot })
+        self.keep(Kept { meta: meta.clone(), map: snapshot })
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        Ok(self.kept().map(|kept| Snapshot { meta: kept.meta.clone(), snapshot: Box::new(kept.map.clone()) }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.kept().map(|kept| Snapshot { meta: kept.meta.clone(), snapshot: kept.map.clone() }))
     }
-}
-
-fn unreadable(meta: &SnapshotMeta, error: &rmp_serde::decode::Error) -> StorageError {
-    StorageIOError::read_snapshot(Some(meta.signature()), AnyError::new(error)).into()
 }

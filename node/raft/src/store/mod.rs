@@ -27,12 +27,10 @@
 //! the map is slightly old until the node hears the leader, and a node with an old map is wrong only about other nodes.
 //!
 //! # When the disk fails
-//! The first write that fails is the last. From then on every call and every wait returns its error, a
-//! [`StorageError`]. openraft responds by ending its core, and [`ControlPlane::failure`](super::ControlPlane::failure)
-//! reports that. This is intended: a node that cannot keep its promises must not make any. The process should then
-//! stop; until it does, it serves clients under its current lease.
-
-#![allow(clippy::result_large_err, reason = "the traits of openraft return this error")]
+//! The first write that fails is the last. From then on every call and every wait returns its error. openraft
+//! responds by ending its core, and [`ControlPlane::failure`](super::ControlPlane::failure) reports that. This is
+//! intended: a node that cannot keep its promises must not make any. The process should then stop; until it does, it
+//! serves clients under its current lease.
 
 mod journal;
 mod log;
@@ -43,13 +41,13 @@ mod writer;
 
 use std::{
     collections::BTreeSet,
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use node_cluster::NodeId;
-use openraft::{AnyError, ErrorSubject, ErrorVerb, StorageIOError};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction, backends::InMemoryBackend};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::watch, task::spawn_blocking};
@@ -60,7 +58,7 @@ pub(super) use self::{log::LogStore, machine::MapMachine};
 use super::{
     format,
     limits::{CACHE_BYTES, DISK_STUCK_AFTER},
-    types::{Entry, LogId, Number, StorageError, Vote},
+    types::{Entry, LogId, Number, Vote},
 };
 use crate::FILE;
 
@@ -163,7 +161,7 @@ struct Done {
     /// How long writes take: the duration of the last one, or a slowly decreasing value after a longer one.
     pace: Duration,
     /// Why nothing is written any more, once a write has failed.
-    failure: Option<StorageError>,
+    failure: Option<Arc<StoreError>>,
 }
 
 impl Shared {
@@ -217,13 +215,13 @@ impl Disk {
     }
 
     /// Changes the journal. The writer thread brings the change to the disk.
-    fn change(&self, change: impl FnOnce(&mut Journal)) -> Result<(), StorageError> {
+    fn change(&self, change: impl FnOnce(&mut Journal)) -> io::Result<()> {
         self.0.0.change(change)
     }
 }
 
 impl Promises {
-    fn change(&self, change: impl FnOnce(&mut Journal)) -> Result<(), StorageError> {
+    fn change(&self, change: impl FnOnce(&mut Journal)) -> io::Result<()> {
         if let Some(error) = self.failure() {
             return Err(error);
         }
@@ -236,8 +234,8 @@ impl Promises {
     }
 
     /// Returns why nothing is written any more, if a write has failed.
-    pub(super) fn failure(&self) -> Option<StorageError> {
-        self.shared.done.borrow().failure.clone()
+    pub(super) fn failure(&self) -> Option<io::Error> {
+        self.shared.done.borrow().failure.clone().map(io::Error::other)
     }
 
     /// Returns how long a write takes at present.
@@ -267,7 +265,7 @@ impl Promises {
     ///
     /// # Errors
     /// If the disk has failed.
-    pub(super) fn give_up(&self, lost: impl IntoIterator<Item = Number>) -> Result<(), StorageError> {
+    pub(super) fn give_up(&self, lost: impl IntoIterator<Item = Number>) -> io::Result<()> {
         self.change(|journal| journal.give_up(lost))
     }
 
@@ -280,7 +278,7 @@ impl Promises {
     ///
     /// # Errors
     /// If the disk has failed.
-    pub(super) fn prepare_vote(&self, vote: Vote) -> Result<(), StorageError> {
+    pub(super) fn prepare_vote(&self, vote: Vote) -> io::Result<()> {
         self.change(|journal| journal.promise(vote))
     }
 
@@ -288,7 +286,7 @@ impl Promises {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(super) async fn until_voted(&self) -> Result<(), StorageError> {
+    pub(super) async fn until_voted(&self) -> io::Result<()> {
         let write = self.shared.lock().journal.voted_in();
         self.until_written(write).await
     }
@@ -297,7 +295,7 @@ impl Promises {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(super) async fn until_all_written(&self) -> Result<(), StorageError> {
+    pub(super) async fn until_all_written(&self) -> io::Result<()> {
         let write = self.shared.lock().journal.all_written_in();
         self.until_written(write).await
     }
@@ -313,23 +311,23 @@ impl Promises {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(super) async fn until_has(&self, entry: &LogId) -> Result<bool, StorageError> {
+    pub(super) async fn until_has(&self, entry: &LogId) -> io::Result<bool> {
         let write = self.shared.lock().journal.written_in(entry);
         let Some(write) = write else { return Ok(false) };
         self.until_written(write).await?;
         Ok(self.has(entry))
     }
 
-    /// Waits until the entries that this node has appended as a leader are on the disk. Entries of other leaders are on
+    /// Waits until an entry is on the disk, if this node has appended it as a leader. Entries of other leaders are on
     /// the disks of those.
-    async fn until_has_own(&self, entries: &[Entry]) -> Result<(), StorageError> {
-        if let Some(own) = entries.iter().rfind(|entry| entry.log_id.leader_id.node_id == self.me) {
-            self.until_has(&own.log_id).await?;
+    async fn until_has_own(&self, entry: &LogId) -> io::Result<()> {
+        if entry.leader_id.node_id == self.me {
+            self.until_has(entry).await?;
         }
         Ok(())
     }
 
-    async fn until_written(&self, write: Write) -> Result<(), StorageError> {
+    async fn until_written(&self, write: Write) -> io::Result<()> {
         let mut done = self.shared.done.subscribe();
         if done.borrow().upto >= write {
             return Ok(());
@@ -338,7 +336,7 @@ impl Promises {
         self.shared.work.notify_one();
         let ended = done.wait_for(|done| done.upto >= write || done.failure.is_some()).await;
         let done = ended.expect("`self.shared` holds the sender");
-        done.failure.clone().filter(|_| done.upto < write).map_or(Ok(()), Err)
+        done.failure.clone().filter(|_| done.upto < write).map(io::Error::other).map_or(Ok(()), Err)
     }
 }
 
@@ -365,7 +363,7 @@ fn read(database: &Database) -> Result<Journal, StoreError> {
     let transaction = database.begin_read()?;
     let (meta, log) = (transaction.open_table(META)?, transaction.open_table(LOG)?);
     let mut entries = Vec::new();
-    for found in log.range::<u64>(..)? {
+    for found in log.range(..)? {
         let (_, value) = found?;
         let entry: Entry = format::decode(value.value())?;
         entries.push((entry.log_id, value.value().to_vec()));
@@ -386,10 +384,6 @@ fn get<T: DeserializeOwned>(
 fn set(transaction: &WriteTransaction, key: &'static str, value: &impl Serialize) -> Result<(), StoreError> {
     transaction.open_table(META)?.insert(key, format::encode(value)?.as_slice())?;
     Ok(())
-}
-
-fn failed(subject: ErrorSubject<Number>, verb: ErrorVerb, error: &StoreError) -> StorageError {
-    StorageIOError::new(subject, verb, AnyError::new(error)).into()
 }
 
 /// Returns the path of the file in a state directory.

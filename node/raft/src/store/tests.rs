@@ -11,11 +11,11 @@ use std::{
 
 use node_cluster::{ClusterMap, Id, MapCommand, NodeId, Refused, ShardId};
 use openraft::{
-    CommittedLeaderId, EntryPayload, RaftLogReader, RaftSnapshotBuilder,
+    EntryPayload, RaftLogReader, RaftSnapshotBuilder, StorageError,
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
-    testing::{StoreBuilder, Suite},
+    testing::log::{StoreBuilder, Suite},
 };
-use redb::{StorageBackend, backends::InMemoryBackend};
+use redb::{BackendError, StorageBackend, backends::InMemoryBackend};
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -23,22 +23,22 @@ use tokio_util::sync::CancellationToken;
 use super::{Disk, LOG, LogStore, META, MapMachine, StoreError, journal::Kept, key};
 use crate::{
     FILE,
-    types::{Entry, LogId, Proposal, StorageError, Types, Vote},
+    types::{Entry, LeaderId, LogId, Proposal, Types, Vote},
 };
 
-#[test]
+#[tokio::test]
 #[ignore = "slow; runs with --include-ignored"]
-fn store_passes_the_suite_of_openraft() {
-    Suite::test_all(Builder).unwrap();
+async fn store_passes_the_suite_of_openraft() {
+    Suite::test_all(Builder).await.unwrap();
 }
 
 struct Builder;
 
 impl StoreBuilder<Types, LogStore, MapMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, MapMachine), StorageError> {
+    async fn build(&self) -> Result<(TempDir, LogStore, MapMachine), StorageError<Types>> {
         let folder = tempfile::tempdir().unwrap();
         let disk = open(&folder, 1).await.unwrap();
-        let machine = MapMachine::open(disk.clone(), watch::Sender::default()).await?;
+        let machine = MapMachine::open(disk.clone(), watch::Sender::default()).await.unwrap();
         Ok((folder, LogStore::new(disk), machine))
     }
 }
@@ -54,10 +54,12 @@ async fn written_state_is_there_after_the_file_is_reopened() {
         log.blocking_append((1..=9).map(blank)).await.unwrap();
         log.save_committed(Some(id(9))).await.unwrap();
         let mut machine = MapMachine::open(disk, watch::Sender::default()).await.unwrap();
-        machine.apply((1..=5).map(blank)).await.unwrap();
+        for index in 1..=5 {
+            machine.carry_out(blank(index)).await.unwrap();
+        }
         machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         log.purge(id(4)).await.unwrap();
-        log.truncate(id(8)).await.unwrap();
+        log.truncate_after(Some(id(7))).await.unwrap();
     }
     closed.cancelled().await;
     let disk = open(&folder, 1).await.unwrap();
@@ -78,9 +80,9 @@ async fn written_state_is_there_after_the_file_is_reopened() {
 async fn an_older_snapshot_does_not_replace_a_newer_one() {
     let folder = tempfile::tempdir().unwrap();
     let mut machine = MapMachine::open(open(&folder, 1).await.unwrap(), watch::Sender::default()).await.unwrap();
-    machine.apply([blank(1)]).await.unwrap();
+    machine.carry_out(blank(1)).await.unwrap();
     let mut overtaken = machine.get_snapshot_builder().await;
-    machine.apply([blank(2)]).await.unwrap();
+    machine.carry_out(blank(2)).await.unwrap();
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     overtaken.build_snapshot().await.unwrap();
     let current = machine.get_current_snapshot().await.unwrap().unwrap();
@@ -120,7 +122,7 @@ async fn only_promises_wait_for_the_disk() {
     assert!(promises.until_has(&id(1)).await.unwrap());
     assert!(promises.pace() >= delay);
     // An entry that was replaced never reaches the disk.
-    log.truncate(id(1)).await.unwrap();
+    log.truncate_after(None).await.unwrap();
     assert!(!promises.until_has(&id(1)).await.unwrap());
 }
 
@@ -171,8 +173,8 @@ async fn entry_of_a_later_version_is_not_applied() {
     let known = Proposal::new(command, None);
     let later = Proposal { format: known.format + 1, ..known.clone() };
     let entry = |index, proposal| Entry { log_id: id(index), payload: EntryPayload::Normal(proposal) };
-    assert_eq!(machine.apply([entry(1, known)]).await.unwrap(), [Some(Err(Refused::NotFounded))]);
-    assert!(machine.apply([entry(2, later)]).await.is_err());
+    assert_eq!(machine.carry_out(entry(1, known)).await.unwrap(), Some(Err(Refused::NotFounded)));
+    assert!(machine.carry_out(entry(2, later)).await.is_err());
 }
 
 #[tokio::test]
@@ -209,25 +211,25 @@ impl Fills {
 }
 
 impl StorageBackend for Fills {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.disk.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.disk.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check()?;
         self.disk.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.check()?;
         self.disk.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check()?;
         self.disk.write(offset, data)
     }
@@ -242,7 +244,7 @@ fn node(number: u8) -> NodeId {
 }
 
 fn id(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(1, 1), index)
+    LogId::new(LeaderId { term: 1, node_id: 1 }, index)
 }
 
 fn blank(index: u64) -> Entry {

@@ -11,12 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use openraft::{ErrorSubject, ErrorVerb};
 use redb::{Database, Durability, WriteTransaction};
 use tokio_util::sync::DropGuard;
 
 use super::{
-    LOG, Shared, StoreError, failed,
+    LOG, Shared, StoreError,
     journal::{Change, Write},
     key, set,
 };
@@ -36,14 +35,14 @@ fn run(shared: &Shared, database: &Database, delay: Duration) {
     while let Some((number, changes)) = next(shared) {
         let began = Instant::now();
         shared.done.send_modify(|done| done.since = Some(began));
-        let outcome = write(database, &changes, delay);
+        let outcome = write(database, &changes, delay).map_err(Arc::new);
         let took = began.elapsed();
         shared.done.send_modify(|done| {
             done.since = None;
             done.pace = took.max(done.pace * 3 / 4);
             match &outcome {
                 Ok(()) => done.upto = number,
-                Err(error) => done.failure = Some(failed(ErrorSubject::Store, ErrorVerb::Write, error)),
+                Err(error) => done.failure = Some(error.clone()),
             }
         });
         if outcome.is_err() {

@@ -4,7 +4,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     io, mem,
     sync::{
         Arc, Mutex,
@@ -93,7 +92,7 @@ impl Outbox {
         ended
     }
 
-    async fn write(&self, mut stream: impl AsyncWrite + Unpin) -> Result<Infallible, Ended> {
+    async fn write(&self, mut stream: impl AsyncWrite + Unpin) -> Result<!, Ended> {
         loop {
             if timeout(LINE_HEARTBEAT, self.filled.notified()).await.is_err() {
                 self.push(&ErrandFrame::Heartbeat);
@@ -106,7 +105,7 @@ impl Outbox {
     }
 }
 
-async fn read(mut stream: impl AsyncRead + Unpin, mut receive: impl FnMut(ErrandFrame)) -> Result<Infallible, Ended> {
+async fn read(mut stream: impl AsyncRead + Unpin, mut receive: impl FnMut(ErrandFrame)) -> Result<!, Ended> {
     let mut buffer = BytesMut::new();
     loop {
         while let Some(length) = buffer.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) {

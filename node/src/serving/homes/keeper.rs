@@ -1,7 +1,7 @@
 //! The worker for homes. It has no connections. It dials the lines of this node, serves those of other regions, and
 //! takes the steps that the [table](node_cluster::homes::Table) calls for.
 
-use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, io, pin::pin, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, io, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use geo_link::line::OPENING;
@@ -73,7 +73,7 @@ impl Worker {
     }
 
     /// Puts the present table in force, and dials the regions that it needs.
-    async fn follow_table(self: &Rc<Self>, tasks: &mut JoinSet<Infallible>, dialling: &mut Vec<(Peer, AbortHandle)>) {
+    async fn follow_table(self: &Rc<Self>, tasks: &mut JoinSet<!>, dialling: &mut Vec<(Peer, AbortHandle)>) {
         let (server, homes) = (&self.server, &self.server.homes);
         let (table, former) = (homes.table().clone(), homes.in_force.load_full());
         let peers = if table.is_some() { server.regions.all() } else { Arc::default() };
@@ -97,12 +97,12 @@ impl Worker {
     }
 
     /// Keeps a line to a region.
-    async fn dial_line(self: Rc<Self>, peer: Peer) -> Infallible {
+    async fn dial_line(self: Rc<Self>, peer: Peer) -> ! {
         let (homes, now) = (&self.server.homes, || self.server.clock.now().monotonic);
         let close = |since, why: &str| homes.set_way(&peer.name, Some(Way::Closed(since, why.to_owned())));
         if peer.orders.paused.is_some() {
             close(Duration::ZERO, "the links with it are paused");
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let (mut since, mut pause) = (now(), LINE_REDIAL[0]);
         close(since, "the connection is being made");

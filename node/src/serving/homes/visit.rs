@@ -1,6 +1,6 @@
 //! Carries out an errand at the home: as a connection to the proxy port would, without the socket.
 
-use std::{convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use node_cluster::homes::{Errand, Outcome};
 use node_protocol::{
@@ -144,7 +144,7 @@ fn is_proper(mut requests: &[u8]) -> bool {
 }
 
 /// Ends the wait of a client for members, once that is wanted. The wait may begin later.
-async fn unblock(client: &Arc<Client>, wanted: impl Future<Output = ()>) -> Infallible {
+async fn unblock(client: &Arc<Client>, wanted: impl Future<Output = ()>) -> ! {
     wanted.await;
     loop {
         client.signal().inspect(|signal| signal.unblock(false));

@@ -8,7 +8,7 @@
 //! Normally an invalidation ends it within a round trip of the write. A write through this proxy ends it before the
 //! writer gets its reply.
 
-use std::{collections::BTreeMap, convert::Infallible, io, rc::Rc, sync::Arc};
+use std::{collections::BTreeMap, io, rc::Rc, sync::Arc};
 
 use node_cluster::{Node, hot_copy::Content};
 use node_protocol::{
@@ -59,7 +59,7 @@ impl Worker {
     }
 
     /// Keeps a copy until something fails, such as the primary, or the slot moves.
-    async fn follow_key(&self, copied: &Copied) -> io::Result<Infallible> {
+    async fn follow_key(&self, copied: &Copied) -> io::Result<!> {
         let (primary, replica) = self.sources(copied.slot).ok_or(io::ErrorKind::NotFound)?;
         let mut primary = timeout(DIAL_MAX, self.dial(&primary, Protocol::Resp3)).await??;
         primary.ask(&[&[b"CLIENT", b"TRACKING", b"ON"]], |_| {}).await?;

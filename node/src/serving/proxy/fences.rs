@@ -3,7 +3,7 @@
 //! The primary that carries the messages asks the other primaries, once for each region. So a region that is cut off
 //! delays only its own messages. [`Departures`](geo_link_core::link::Departures) decides when to ask, and what may leave.
 
-use std::{convert::Infallible, rc::Rc};
+use std::rc::Rc;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use geo_link::{Fence, Region};
@@ -14,7 +14,7 @@ use crate::serving::{command::Question, worker::Worker};
 
 impl Worker {
     /// Runs the fences of this node as they become due.
-    pub(in crate::serving) async fn run_fences(self: Rc<Self>) -> Infallible {
+    pub(in crate::serving) async fn run_fences(self: Rc<Self>) -> ! {
         let mut running = FuturesUnordered::new();
         loop {
             let begun = self.server.links.with(Region::begin_fences).unwrap_or_default();

@@ -6,7 +6,7 @@
 //!
 //! An invalidation could overtake the reply that it is about. So the messages for a client wait while it has a run.
 
-use std::{convert::Infallible, io, rc::Rc};
+use std::{io, rc::Rc};
 
 use futures_util::future::join_all;
 use node_cluster::Health;
@@ -80,7 +80,7 @@ impl Worker {
         }
     }
 
-    async fn follow_changes(&self, address: &str) -> io::Result<Infallible> {
+    async fn follow_changes(&self, address: &str) -> io::Result<!> {
         let (tracking, clients) = (&self.server.tracking, &self.server.clients);
         let pushed = |message: &[Value]| {
             let _batch = Batch::begin(tracking, clients);

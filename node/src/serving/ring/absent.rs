@@ -1,6 +1,6 @@
 //! Stands in for the ring on systems other than Linux.
 
-use std::{convert::Infallible, io, rc::Rc, sync::Arc};
+use std::{io, rc::Rc, sync::Arc};
 
 use crate::parts::clients::Client;
 
@@ -25,7 +25,7 @@ impl Ring {
         match *self {}
     }
 
-    pub(super) async fn drive(self: Rc<Self>) -> io::Result<Infallible> {
+    pub(super) async fn drive(self: Rc<Self>) -> io::Result<!> {
         match *self {}
     }
 }

@@ -23,7 +23,6 @@ mod tests;
 use std::{
     cell::RefCell,
     collections::VecDeque,
-    convert::Infallible,
     future::poll_fn,
     io, mem,
     net::{Shutdown, TcpStream},
@@ -157,7 +156,7 @@ impl Ring {
     ///
     /// # Errors
     /// If the kernel refuses a call. No socket works after that.
-    pub(super) async fn drive(self: Rc<Self>) -> io::Result<Infallible> {
+    pub(super) async fn drive(self: Rc<Self>) -> io::Result<!> {
         loop {
             poll_fn(|cx| self.poll_work(cx)).await?;
             let was_due = !self.shared.borrow().due.is_empty();

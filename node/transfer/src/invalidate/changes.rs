@@ -259,12 +259,12 @@ mod tests {
 
     #[test]
     fn position_does_not_pass_a_transaction_that_has_not_ended() {
-        let change = |bytes: &[u8]| [&[b'w'][..], &[0; 24], bytes].concat();
-        let keepalive = |at: u64| [&[b'k'][..], &at.to_be_bytes(), &[0; 9]].concat();
-        let (begin, mut changes) = (change(&[&[b'B'][..], &[0; 19], &[7]].concat()), Changes::new(&[]));
+        let change = |bytes: &[u8]| [&b"w"[..], &[0; 24], bytes].concat();
+        let keepalive = |at: u64| [&b"k"[..], &at.to_be_bytes(), &[0; 9]].concat();
+        let (begin, mut changes) = (change(&[&b"B"[..], &[0; 19], &[7]].concat()), Changes::new(&[]));
         [keepalive(5), begin.clone(), keepalive(9)].iter().for_each(|message| _ = changes.handle(message).unwrap());
         assert_eq!(changes.poll_batch().reached, Lsn(5));
-        changes.handle(&change(&[&[b'C'][..], &[0; 16], &[20], &[0; 8]].concat())).unwrap();
+        changes.handle(&change(&[&b"C"[..], &[0; 16], &[20], &[0; 8]].concat())).unwrap();
         let batch = changes.poll_batch();
         assert_eq!((batch.reached, batch.transactions), (Lsn(20), vec![7]));
         assert!((0..begin.len()).all(|length| changes.handle(&begin[..length]).is_err()));

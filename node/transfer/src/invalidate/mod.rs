@@ -26,7 +26,7 @@ mod setup;
 mod status;
 mod sweep;
 
-use std::{convert::Infallible, env, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
+use std::{env, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -136,7 +136,7 @@ pub fn run(args: InvalidateArgs) -> Result<ExitCode> {
 }
 
 /// Runs one session after the other. Fails only if the first one does not begin.
-async fn follow(job: &Job, address: &Address, servers: &mut Servers) -> Result<Infallible> {
+async fn follow(job: &Job, address: &Address, servers: &mut Servers) -> Result<!> {
     let mut told = String::new();
     loop {
         let Err(end) = session::run(job, address, servers).await;

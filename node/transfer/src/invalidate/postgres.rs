@@ -207,7 +207,7 @@ impl Output {
     /// Tells the database that it may forget its log up to here, and asks how far it has sent it.
     pub(super) async fn confirm(&mut self, Lsn(position): Lsn) -> Result<()> {
         // Written, flushed and applied; then no time.
-        let update = [&[b'r'][..], &position.to_be_bytes().repeat(3), &[0; 8], &[1]].concat();
+        let update = [&b"r"[..], &position.to_be_bytes().repeat(3), &[0; 8], &[1]].concat();
         self.send(|bytes| frontend::CopyData::new(&update[..]).map(|data| data.write(bytes))).await
     }
 

@@ -36,6 +36,7 @@ pub(super) async fn handshake(
     host: &str,
     address: &Address,
 ) -> Result<(TlsStream<TcpStream>, Vec<u8>)> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds in seconds")]
     let (provider, [authorities, certificate, key]) = (rustls::crypto::ring::default_provider(), &address.files);
     let trusted = authorities.as_ref().map(|file| anyhow::Ok((tls::authorities(file)?, tls::certificates(file)?)));
     let (checks_name, algorithms) = (address.mode == Mode::VerifyFull, provider.signature_verification_algorithms);
@@ -53,7 +54,7 @@ pub(super) async fn handshake(
     let stream = connecting.await.context("TLS fails; check sslmode and sslrootcert")?;
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).context("it shows no certificate")?;
     // The hash is that of the certificate's signature, but at least SHA-256.
-    let hash = match &*Certificate::from_der(shown)?.signature_algorithm.oid.to_string() {
+    let hash = match &*Certificate::from_der(shown)?.signature_algorithm().oid.to_string() {
         "1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" => &digest::SHA384,
         "1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" => &digest::SHA512,
         _ => &digest::SHA256,

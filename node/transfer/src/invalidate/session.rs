@@ -9,7 +9,6 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeSet, VecDeque},
-    convert::Infallible,
     mem,
     time::Duration,
 };
@@ -73,7 +72,7 @@ impl From<anyhow::Error> for End {
     }
 }
 
-pub(super) async fn run(job: &Job, address: &Address, servers: &mut Servers) -> Result<Infallible, End> {
+pub(super) async fn run(job: &Job, address: &Address, servers: &mut Servers) -> Result<!, End> {
     let (name, mut database) = (&job.name, Postgres::connect(address, false).await?);
     let (mut log, system) = take_slot(job, address, &mut database).await?;
     servers.refresh().await;
@@ -160,7 +159,7 @@ async fn take_slot(job: &Job, address: &Address, database: &mut Postgres) -> Res
 }
 
 impl Session<'_> {
-    async fn apply(&self, log: &mut Input, questions: &mut Questions, servers: &mut Servers) -> Result<Infallible> {
+    async fn apply(&self, log: &mut Input, questions: &mut Questions, servers: &mut Servers) -> Result<!> {
         let mut changes = Changes::new(&self.job.rules);
         loop {
             let mut next = Some(timeout(SILENCE_MAX, log.next()).await.context("the log is silent")??);
@@ -224,7 +223,7 @@ impl Session<'_> {
     }
 
     /// `is_marked` says whether the ledger names primaries that are alone with deletes.
-    async fn confirm(&self, servers: &mut Servers, mut is_marked: bool) -> Result<Infallible> {
+    async fn confirm(&self, servers: &mut Servers, mut is_marked: bool) -> Result<!> {
         // The deletes that another region has.
         let mut shared = 0;
         self.unwritten.borrow_mut().set_alone(&self.system, is_marked.then(|| self.primaries.name()));
@@ -257,7 +256,7 @@ impl Session<'_> {
         }
     }
 
-    async fn watch(&self, database: &mut Postgres, log: &mut Output) -> Result<Infallible> {
+    async fn watch(&self, database: &mut Postgres, log: &mut Output) -> Result<!> {
         let (Job { name, status, .. }, mut check) = (self.job, Instant::now() + CHECK_EVERY);
         let sql = format!(
             "SELECT pg_current_wal_flush_lsn(), pg_current_wal_flush_lsn() - restart_lsn

@@ -6,8 +6,6 @@
 //! A reader may have read a row before it changed, and store it after the search has passed. No tombstone stops that
 //! fill, so the search is repeated after the hold.
 
-use std::convert::Infallible;
-
 use anyhow::{Result, bail};
 use operator::region::connection::Dialler;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -46,7 +44,7 @@ pub(super) async fn serve(job: &Job, dialler: &Dialler, seed: &str, watches: boo
     }
 }
 
-async fn obey(job: &Job, servers: &mut Servers) -> Result<Infallible> {
+async fn obey(job: &Job, servers: &mut Servers) -> Result<!> {
     servers.refresh().await;
     let region = region::report(servers, 0).await?.region.name;
     loop {
@@ -83,7 +81,7 @@ async fn search(servers: &mut Servers, owed: &[(&Rule, Order<'_>)]) -> Result<us
     Ok(count)
 }
 
-async fn watch(job: &Job, servers: &mut Servers) -> Result<Infallible> {
+async fn watch(job: &Job, servers: &mut Servers) -> Result<!> {
     loop {
         let (report, ledger) = (region::report(servers, 0).await?, Ledger::read(servers, &job.name).await?);
         let regions = report.links.out.into_iter().map(|link| link.to).chain([report.region.name]);

@@ -2,7 +2,7 @@
 //!
 //! The clean stop of a replica, or of all nodes at once, excuses no loss.
 
-use std::{convert::Infallible, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use node_cluster::{
     ClusterMap, Progress, Role, Warm,
@@ -85,7 +85,7 @@ impl Region {
         let (store, now) = (&process.store, process.clock.at(self.now));
         let read = || {
             reader.load(&header, store, now).expect("the disk damages nothing");
-            Ok::<_, Infallible>(())
+            Ok::<_, !>(())
         };
         let Ok(outcome) = Warm::load(store, map, (&mut process.progress, process.sequencer.transfers_mut()), read);
         self.warm_starts += u64::from(outcome.is_ok());

@@ -102,7 +102,7 @@ impl World {
             self.pass(RECOVERY * self.options.pace())?;
             self.rest()?;
         }
-        self.journal.history.borrow_mut().recovered = Some(self.now).filter(|_| !self.options.has_older_peer);
+        self.journal.history.borrow_mut().recovered = (!self.options.has_older_peer).then_some(self.now);
         self.pass(RECOVERY * self.options.pace())
     }
 

@@ -194,7 +194,7 @@ impl World {
         let held = stripe().probe(at, name, now.wall)?;
         // Each node folds patches in its own time.
         let is_patched = matches!(key.kind, Kind::Pattern(_));
-        let stamp = Some(held.stamp).filter(|_| !is_patched && stripe().holds_collection(at, name) == Some(false));
+        let stamp = (!is_patched && stripe().holds_collection(at, name) == Some(false)).then_some(held.stamp);
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
         Some((stamp, process.found(name, now)?, expires))
     }

@@ -260,7 +260,7 @@ impl Maker {
 /// Returns a field of a map, which RESP2 sends as an array.
 fn field<'v>(map: &'v Value, name: &str) -> Option<&'v Value> {
     let Value::Array(values) = map else { return None };
-    values.chunks_exact(2).find(|pair| text(&pair[0]) == name).map(|pair| &pair[1])
+    values.as_chunks().0.iter().find(|[key, _]| text(key) == name).map(|[_, value]| value)
 }
 
 /// Returns the arguments of a command, or the parts of an argument.

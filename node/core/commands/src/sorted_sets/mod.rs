@@ -80,7 +80,7 @@ pub(super) fn zincrby(call: &mut Call<'_, '_, '_>) -> Done {
 }
 
 fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
-    let scores = pairs.iter().step_by(2).map(parse_score).collect::<Option<smallvec::SmallVec<[f64; 4]>>>();
+    let scores = pairs.iter().step_by(2).map(parse_score).collect::<Option<smallvec::SmallVec<f64, 4>>>();
     let (scores, mut counted, mut last) = (scores.ok_or(CommandError::NotAFloat)?, 0, None);
     let add_all = |set: &mut Edit<'_>| {
         let mut has_changed = false;

@@ -54,7 +54,7 @@ fn look_at_entries(
 }
 
 /// The events of a change.
-type Events = SmallVec<[&'static str; 2]>;
+type Events = SmallVec<&'static str, 2>;
 
 /// Changes the stream of the key at this index, and reports the events that `act` adds.
 fn change<T>(

@@ -254,7 +254,7 @@ impl<'a> Reading<'a> {
         if last > passed || due.len() < self.count {
             position.raise_floor(edit);
         }
-        let ids: SmallVec<[Id; 16]> = due.into_iter().filter(|_| self.needs_acknowledgement).map(|it| it.id).collect();
+        let ids: SmallVec<Id, 16> = due.into_iter().filter(|_| self.needs_acknowledgement).map(|it| it.id).collect();
         group.put_delivered(edit, &ids, consumer, now_ms);
         group.advance(edit, &position);
         true

@@ -66,7 +66,7 @@ impl<'a> Counter<'a> {
             edit.add(b"", amount, sum);
             edit.finish()
         }));
-        Some(Amount::from_slice(sum))
+        Some(Amount::from(sum))
     }
 
     /// Merges a copy of the same counter that has all that is here, and further increments. Appends the value of the

@@ -261,7 +261,7 @@ impl<'e> Edit<'e> {
         let Some((value, _)) = self.field_to_change(name) else { return };
         if !self.is_shared() {
             // A plain write takes less memory.
-            return self.put_field(name, &Amount::from_slice(value), expiry);
+            return self.put_field(name, &Amount::from(value), expiry);
         }
         self.begin_write();
         let Collection { head, members } = self.collection;
@@ -306,7 +306,7 @@ impl<'e> Edit<'e> {
             // Finality: a missing write may have ended the older shares of a hidden sum.
             return Tally::of(Some(member)).sum_after(self.shape, head.missing()).unwrap_or_else(|| sum.into());
         }
-        Amount::from_slice(member.value.unwrap_or(sum))
+        Amount::from(member.value.unwrap_or(sum))
     }
 
     /// Changes a part of a string.
@@ -358,7 +358,7 @@ impl<'e> Edit<'e> {
     #[inline]
     pub fn pop<T>(&mut self, rank: usize, look: impl FnOnce(&[u8], &[u8]) -> T) -> Option<T> {
         let (name, value) = self.view().element_at(rank)?;
-        let (seen, name) = (look(&name, value), SmallVec::<[u8; 32]>::from_slice(&name));
+        let (seen, name) = (look(&name, value), SmallVec::<u8, 32>::from(&name[..]));
         self.take(&name);
         Some(seen)
     }
@@ -386,12 +386,12 @@ impl<'e> Edit<'e> {
     pub fn remove_within(&mut self, prefix: &[u8]) {
         let rank = self.view().rank_of(prefix);
         while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name.starts_with(prefix)) {
-            let name = SmallVec::<[u8; 48]>::from_slice(name);
+            let name = SmallVec::<u8, 48>::from(name);
             self.take(&name);
             if self.sharing == Sharing::Alone
                 && let Some((next, _)) = self.view().at(rank)
             {
-                let next = SmallVec::<[u8; 48]>::from_slice(next);
+                let next = SmallVec::<u8, 48>::from(next);
                 self.collection.members.forget_run(&next, |name, _| name.starts_with(prefix));
             }
         }
@@ -414,7 +414,7 @@ impl<'e> Edit<'e> {
         // A trim leaves the members with its own stamp.
         let rank = self.view().rank_of(&[TRIMMABLE]);
         while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name[1..] <= trim[1..]) {
-            self.take(&SmallVec::<[u8; 32]>::from_slice(name));
+            self.take(&SmallVec::<u8, 32>::from(name));
         }
     }
 

@@ -45,7 +45,7 @@ pub(crate) struct Expiries {
 
 impl Ending {
     /// Returns the tally of a member that one write has given its value and this expiry.
-    pub(super) fn of_write(expiry: Option<Expiry>) -> SmallVec<[u8; 16]> {
+    pub(super) fn of_write(expiry: Option<Expiry>) -> SmallVec<u8, 16> {
         let mut tally = SmallVec::new();
         if let Some(expiry) = expiry {
             tally.push(EXPIRES);

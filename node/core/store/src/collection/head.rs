@@ -61,7 +61,7 @@ pub(crate) struct Head {
 
 /// The greatest stamp of each of some origins.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stamps(pub(crate) SmallVec<[Stamp; 2]>);
+pub(crate) struct Stamps(pub(crate) SmallVec<Stamp, 2>);
 
 /// The derived form takes several times as long.
 impl Clone for Stamps {
@@ -164,8 +164,8 @@ impl Head {
         expiry: None,
         kept: None,
         is_anew: false,
-        latest: Stamps(SmallVec::new_const()),
-        lacks: Stamps(SmallVec::new_const()),
+        latest: Stamps(SmallVec::new()),
+        lacks: Stamps(SmallVec::new()),
         lost: Time::ZERO,
         dropped: Time::ZERO,
         copied: None,

@@ -133,7 +133,7 @@ impl Large {
 }
 
 /// A copy of the name of a pending entry.
-type PendingName = SmallVec<[u8; 48]>;
+type PendingName = SmallVec<u8, 48>;
 
 /// The members that will outlast a delete. They are collected in steps while the collection is served as before, and
 /// follow its changes.
@@ -464,7 +464,7 @@ impl Members {
                 let is_cut = goes(name, stamp.max(lifted));
                 if is_cut {
                     digest = digest.wrapping_add(digest_of((name, value), None));
-                    pending.extend(owner_of((name, value)).map(|owner| (owner, PendingName::from_slice(name))));
+                    pending.extend(owner_of((name, value)).map(|owner| (owner, PendingName::from(name))));
                     sifted.iter_mut().for_each(|sifted| sifted.forget(name, touched));
                 }
                 is_cut

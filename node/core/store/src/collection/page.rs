@@ -291,7 +291,7 @@ impl Page {
 
     /// Returns a page with some of the members.
     pub(super) fn select(&self, mut is_kept: impl FnMut(usize) -> bool) -> Counted {
-        let mut kept = SmallVec::<[_; 64]>::new();
+        let mut kept = SmallVec::<_, 64>::new();
         if let Some(Marks { count, live, offsets, .. }) = self.read().marks {
             let offsets = &offsets[..usize::from(*count)];
             let start = |index: usize| offsets.get(index).map_or(self.bytes.len(), |offset| usize::from(*offset));
@@ -341,7 +341,7 @@ impl Page {
     pub(super) fn halves(&self, order: Order, count: usize, ends: Ends) -> Option<(Place, [Counted; 2])> {
         let leaf = Leaf(&self.bytes);
         if order == Order::Hashed {
-            let hashes: SmallVec<[u64; 64]> = leaf.packed().map(|it| order.spot(it.name, &[]).number).collect();
+            let hashes: SmallVec<u64, 64> = leaf.packed().map(|it| order.spot(it.name, &[]).number).collect();
             let (mut sorted, least) = (hashes.clone(), *hashes.iter().min()?);
             let (_, middle, later) = sorted.select_nth_unstable(count / 2);
             let number = later.iter().chain([&*middle]).copied().filter(|hash| *hash > least).min()?;

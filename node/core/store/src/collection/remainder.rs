@@ -291,7 +291,7 @@ impl Head {
     /// seen it may bring it back.
     pub(crate) fn serve_after(&mut self, dropped: Time) {
         (self.dropped, self.lost, self.copied) = (dropped, self.lost.min(dropped), None);
-        self.lacks.0.retain(|lacked| {
+        self.lacks.0.retain_mut(|lacked| {
             lacked.time = lacked.time.min(dropped);
             dropped > Time::ZERO && *lacked > self.cleared
         });

@@ -101,7 +101,7 @@ impl<'a> Share<'a> {
         let rest = self.rest().map(|(cell, first)| {
             let parts = taken.cells.iter().filter(|part| part.first >= cell.first);
             let less = |amount: Amount, part: Cell<'_>| sum::subtract(shape, &amount, part.amount).unwrap_or(amount);
-            (first, parts.fold(Amount::from_slice(cell.amount), less))
+            (first, parts.fold(Amount::from(cell.amount), less))
         });
         let rest = rest.iter().map(|(first, amount)| Cell { first: *first, amount });
         Cow::Owned(Cells::of(self.first, rest.chain(self.untouched())))

@@ -46,7 +46,7 @@ impl Members {
         let is_within = |name: &[u8]| name.split_first().is_some_and(|(first, rest)| *first == space && rest <= last);
         let mut rank = self.view().rank_of(&[space]);
         while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| is_within(name)) {
-            let name = SmallVec::<[u8; 32]>::from_slice(name);
+            let name = SmallVec::<u8, 32>::from(name);
             rank += usize::from(self.forget_run(&name, |name, stamp| is_within(name) && ended(stamp)) == 0);
         }
     }

@@ -170,7 +170,7 @@ impl<'a> View<'a> {
     /// Returns the members below a rank, the last one first.
     pub fn descending(&self, end: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
         const STEP: usize = 32;
-        let (view, mut members) = (*self, SmallVec::<[Pair<'a>; STEP]>::new());
+        let (view, mut members) = (*self, SmallVec::<Pair<'a>, STEP>::new());
         let mut end = end.min(self.live);
         iter::from_fn(move || {
             end = end.checked_sub(1)?;

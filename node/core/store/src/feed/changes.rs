@@ -15,8 +15,8 @@ use crate::{
 /// fills several pieces arrives in steps. A few changes are collected, so that their keys can be prefetched together.
 #[derive(Debug, Default)]
 pub struct Changes<'i> {
-    items: SmallVec<[FeedItem<'i>; PREFETCHED_KEYS]>,
-    keys: SmallVec<[Address; PREFETCHED_KEYS]>,
+    items: SmallVec<FeedItem<'i>, PREFETCHED_KEYS>,
+    keys: SmallVec<Address, PREFETCHED_KEYS>,
 }
 
 impl<'i> Changes<'i> {

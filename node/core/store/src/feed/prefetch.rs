@@ -14,7 +14,7 @@ use crate::{
 impl Feed {
     /// Prefetches for several stripes together, since a feed that keeps up finds few items in each.
     pub(super) fn prefetch(&self, store: &Store, stripes: StripeSet) {
-        let mut keys = SmallVec::<[Address; 4 * PREFETCHED_KEYS]>::new();
+        let mut keys = SmallVec::<Address, { 4 * PREFETCHED_KEYS }>::new();
         for (index, lane) in self.lanes.iter().enumerate().filter(|(index, _)| stripes.contains(*index)) {
             let stripe = store.lock(index);
             if !lane.has_backlog(&stripe) {
@@ -34,7 +34,7 @@ impl Lane {
     /// Prefetches for the next [`PREFETCHED_KEYS`] items.
     #[inline(never)]
     pub(super) fn prefetch(&self, stripe: &Stripe, scope: Scope) {
-        let keys: SmallVec<[Address; PREFETCHED_KEYS]> = self.next_keys(stripe, scope).collect();
+        let keys: SmallVec<Address, PREFETCHED_KEYS> = self.next_keys(stripe, scope).collect();
         if keys.first() != keys.last() {
             prefetch_in(&[Some(stripe); PREFETCHED_KEYS], &keys);
         }

@@ -26,7 +26,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Stage {
     /// The slots of its items.
-    pub(super) slots: SmallVec<[Slot; 2]>,
+    pub(super) slots: SmallVec<Slot, 2>,
     /// Its items, in their order. Those that have passed leave a gap.
     items: Vec<Option<OwnedItem>>,
     item_bytes: usize,

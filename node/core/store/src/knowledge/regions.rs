@@ -107,7 +107,7 @@ impl Knowledge {
             return;
         }
         let removed = self.of_others(slot).filter(|(region, _)| self.settings.former_peers() & bit(*region) != 0);
-        for (region, time) in removed.collect::<SmallVec<[_; 8]>>() {
+        for (region, time) in removed.collect::<SmallVec<_, 8>>() {
             self.absent.advance_slot(slot, all_of(region), time);
         }
     }

@@ -7,14 +7,14 @@
 //! microseconds. It returns to runs when a watermark has made most neighbours agree.
 
 use clock::Time;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// The number of runs above which a column stores one time per slot. At about this number, finding a run costs as much
 /// as everything that follows.
 const RUNS_MAX: usize = 128;
 
 /// Most columns have one run. Stored inline, it saves each watermark a cache miss in each stripe.
-type RunList = SmallVec<[(usize, Time); 1]>;
+type RunList = SmallVec<(usize, Time), 1>;
 
 /// How far one origin is seen in each slot. See the module documentation.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub(crate) enum Column {
 impl Column {
     /// Creates a column in which nothing is seen.
     pub(crate) fn new(slots: usize) -> Self {
-        Self::Runs(smallvec![(slots, Time::ZERO)])
+        Self::Runs(SmallVec::from([(slots, Time::ZERO)]))
     }
 
     /// Returns the time of one slot.

@@ -26,7 +26,7 @@ impl Older {
             Some(bit) if is_older != (self.regions.load(Relaxed) & bit != 0) => {
                 _ = self
                     .regions
-                    .fetch_update(Relaxed, Relaxed, |all| Some(if is_older { all | bit } else { all & !bit }));
+                    .try_update(Relaxed, Relaxed, |all| Some(if is_older { all | bit } else { all & !bit }));
             }
             None if is_older => self.node_until.store(now.after(OLDER_NODE_MEMORY).ntp64(), Relaxed),
             _ => {}

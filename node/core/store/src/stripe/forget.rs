@@ -85,7 +85,7 @@ impl Stripe {
         self.publish();
         // The entry that was just buried is spared: its script or transaction may write the key again, under the same
         // stamp.
-        let spared = Some(stamp).filter(|_| self.settings.tombstone_bytes_max() > 0);
+        let spared = (self.settings.tombstone_bytes_max() > 0).then_some(stamp);
         let is_due = |stripe: &Self, grave| {
             let newest = stripe.buried(grave).map(|it| Entry::at(&stripe.heap, it).newest());
             newest.is_none_or(|newest| Some(newest) != spared && stripe.must_forget(newest.time))

@@ -78,7 +78,7 @@ impl Stripe {
         let token = refreshes.then(|| self.grant(at, key, asking, now));
         let is_negative = Entry::at(&self.heap, handle).is_negative();
         let freshness = if is_stale_in(0.0) { Freshness::Stale } else { Freshness::Hit };
-        Lookup { freshness, value: Some(self.found(handle).value).filter(|_| !is_negative), token }
+        Lookup { freshness, value: (!is_negative).then_some(self.found(handle).value), token }
     }
 
     /// Returns until when a reader that can wait until `patience` would get neither a value nor a token.

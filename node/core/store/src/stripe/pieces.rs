@@ -335,7 +335,7 @@ impl Stripe {
                 // A marker does not say what its write has done, so that write is missing.
                 (true, _) => collection.head.lack(stamp),
             }
-            lacked = Some(collection.head.top).filter(|_| collection.head.is_lacking() && !is_withheld);
+            lacked = (collection.head.is_lacking() && !is_withheld).then_some(collection.head.top);
         });
         lacked.into_iter().for_each(|top| self.ask_for(at.slot, key, top, now));
         if !is_news {

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::{Edit, Name, Push, View, number_of};
 
 /// The name of an element.
-pub type Position = SmallVec<[u8; 24]>;
+pub type Position = SmallVec<u8, 24>;
 
 /// Insertions at one place make the shortest bytes longer and longer. Beyond this many, they count in a suffix.
 const BETWEEN_BYTES_MAX: usize = 16;
@@ -43,7 +43,7 @@ impl End {
 
 /// Returns the position of the element with an index.
 pub fn position(list: &View<'_>, index: usize) -> Option<Position> {
-    list.element_at(index).map(|(name, _)| Position::from_slice(&name))
+    list.element_at(index).map(|(name, _)| Position::from(&name[..]))
 }
 
 /// Adds elements at an end, one after the other.
@@ -129,7 +129,7 @@ mod tests {
         fn runs_of_insertions_keep_their_order_and_short_positions(
             runs in vec((0..1_000_usize, 0..2_usize, 0..2_u64), 1..4),
         ) {
-            let mut positions = vec![Position::from_slice(&[0x80, 1]), Position::from_slice(&[0x80, 2])];
+            let mut positions = vec![Position::from(&[0x80, 1][..]), Position::from(&[0x80, 2][..])];
             let mut time = 1 << 62;
             for (gap, step, tick) in runs {
                 let mut gap = gap % (positions.len() - 1);

@@ -7,13 +7,13 @@ use super::score::Score;
 use crate::Shape;
 
 /// A number as the value of a member.
-pub type Amount = SmallVec<[u8; 24]>;
+pub type Amount = SmallVec<u8, 24>;
 
 /// Returns the sum of two numbers of a collection; `None` if one is no number, or the sum cannot be a value.
 pub fn add(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
     if shape == Shape::SortedSet {
         let sum = Score::read(one) + Score::read(other);
-        return (!sum.is_nan()).then(|| Amount::from_slice(Score::new(sum).bytes()));
+        return (!sum.is_nan()).then(|| Amount::from(Score::new(sum).bytes()));
     }
     let whole = || number::parse_i64(one)?.checked_add(number::parse_i64(other)?);
     match whole() {
@@ -36,7 +36,7 @@ pub fn subtract(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
 /// Returns a whole number as an amount.
 #[inline]
 pub(crate) fn text_of(whole: i64) -> Amount {
-    Amount::from_slice(itoa::Buffer::new().format(whole).as_bytes())
+    Amount::from(itoa::Buffer::new().format(whole).as_bytes())
 }
 
 /// A running sum. Whole numbers become text only at the end.
@@ -60,7 +60,7 @@ impl Total {
 
     fn add_other(&mut self, shape: Shape, amount: &[u8]) {
         let sum = std::mem::replace(self, Self::Nothing).amount().map(|sum| add(shape, &sum, amount).unwrap_or(sum));
-        *self = Self::Other(sum.unwrap_or_else(|| Amount::from_slice(amount)));
+        *self = Self::Other(sum.unwrap_or_else(|| Amount::from(amount)));
     }
 
     /// Returns the sum, if anything was added.

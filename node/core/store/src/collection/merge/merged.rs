@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Merged {
     /// For each origin, the least and the greatest stamp that was new here.
-    pub(crate) stamps: SmallVec<[[Stamp; 2]; 2]>,
+    pub(crate) stamps: SmallVec<[Stamp; 2], 2>,
     /// Whether anything has changed.
     pub(crate) has_changed: bool,
     /// Whether something has changed that no stamp stands for.

@@ -74,7 +74,7 @@ impl Sealed {
     /// Returns the page that was sealed.
     pub(super) fn page(&self) -> Page {
         let (first, table) = (self.first(), self.table());
-        let (mut bytes, mut offsets) = (Vec::with_capacity(table.len() * first.0.len()), SmallVec::<[_; 64]>::new());
+        let (mut bytes, mut offsets) = (Vec::with_capacity(table.len() * first.0.len()), SmallVec::<_, 64>::new());
         bytes.extend_from_slice(first.0);
         let first = self.first_member();
         offsets.push(first.span.start);
@@ -138,7 +138,7 @@ impl<'a> View<'a> {
     pub(crate) fn entries_below(&self, end: usize) -> impl Iterator<Item = Entry<'a>> + use<'a> {
         const STEP: usize = 32;
         let (view, mut end) = (*self, end.min(self.ranks()));
-        let (mut open, mut sealed) = (SmallVec::<[Pair<'a>; STEP]>::new(), None::<(Table<'a>, Range<usize>)>);
+        let (mut open, mut sealed) = (SmallVec::<Pair<'a>, STEP>::new(), None::<(Table<'a>, Range<usize>)>);
         iter::from_fn(move || {
             end = end.checked_sub(1)?;
             if open.is_empty() && sealed.as_ref().is_none_or(|(_, rest)| rest.is_empty()) {

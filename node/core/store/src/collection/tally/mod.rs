@@ -421,7 +421,7 @@ impl<'a> Tally<'a> {
         let unknown: Vec<_> = self.shares.extract_if(.., |share| is_ahead(share.first)).collect();
         let mut amounts = unknown.iter().flat_map(|share| share.cells.iter()).map(|cell| cell.amount);
         if let Some(first) = amounts.next() {
-            let amount = &amounts.try_fold(Amount::from_slice(first), |sum, amount| sum::add(shape, &sum, amount))?;
+            let amount = &amounts.try_fold(Amount::from(first), |sum, amount| sum::add(shape, &sum, amount))?;
             let share = self.shares.insert_mut(self.find(stamp).err()?, Share::new(stamp, stamp));
             share.cells.push(Cell { first: stamp, amount });
         }

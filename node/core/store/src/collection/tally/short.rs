@@ -48,7 +48,7 @@ impl Tally<'_> {
         earlier: &Member<'_>,
         member: &Member<'_>,
         floor: Stamp,
-    ) -> Option<SmallVec<[Stamp; 2]>> {
+    ) -> Option<SmallVec<Stamp, 2>> {
         let (formers, shares) = (&mut Reader(earlier.tally), &mut Reader(member.tally));
         let base = Base::read(shares, member.value, member.stamp)?;
         let is_same = base == Base::read(formers, earlier.value, earlier.stamp)?;

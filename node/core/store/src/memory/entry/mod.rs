@@ -269,14 +269,14 @@ impl<'a> Entry<'a> {
     #[cold]
     fn decompress(self, buffer: &'a mut Vec<u8>) -> Self {
         let value =
-            lz4_flex::decompress_size_prepended(self.stored_value()).expect("this process compressed the value");
+            lz4_flex::block::decompress_size_prepended(self.stored_value()).expect("this process compressed the value");
         *buffer = self.with_value(kind_bits(Kind::Value), &value);
         Self(buffer)
     }
 
     /// Returns the bytes of a compressed copy.
     pub(crate) fn compressed(self) -> Vec<u8> {
-        self.with_value(COMPRESSED, &lz4_flex::compress_prepend_size(self.value()))
+        self.with_value(COMPRESSED, &lz4_flex::block::compress_prepend_size(self.value()))
     }
 
     /// Returns the bytes of a wide copy with another kind and another value.

@@ -33,7 +33,7 @@ pub struct Position {
     pub read: Option<u64>,
     floor: Id,
     /// In their order.
-    spans: SmallVec<[Span; 3]>,
+    spans: SmallVec<Span, 3>,
 }
 
 /// The ids of one writer's entries that were delivered.

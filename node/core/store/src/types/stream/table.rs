@@ -114,7 +114,7 @@ impl<'a> Table<'a> {
     #[inline]
     pub(crate) fn visit_later(&self, time: Time, mut visit: impl FnMut(Pair<'_>, Stamp)) {
         let padded = [self.first.own, &[0; CHUNK]].concat();
-        let (mut firsts, mut rest) = (SmallVec::<[_; 16]>::new(), &padded[..]);
+        let (mut firsts, mut rest) = (SmallVec::<_, 16>::new(), &padded[..]);
         for word in words_of(self.first.own) {
             firsts.push((rest, word.len()));
             rest = &rest[word.len()..];
@@ -203,12 +203,12 @@ impl<'a> Parts<'a> {
 pub(crate) struct TableWriter<'a> {
     first_ms: u64,
     first_time: Time,
-    first_words: SmallVec<[Word<'a>; 16]>,
+    first_words: SmallVec<Word<'a>, 16>,
     /// The id of the last row.
     last: Id,
     count: usize,
     columns: [[u64; ROWS_MAX]; COLUMNS],
-    authors: SmallVec<[(Origin, Option<u64>); 4]>,
+    authors: SmallVec<(Origin, Option<u64>), 4>,
     words: Vec<u8>,
 }
 
@@ -244,7 +244,7 @@ impl<'a> TableWriter<'a> {
             last: first.id,
             count: 1,
             columns: [[0; _]; _],
-            authors: SmallVec::from_elem((stamp.origin, first.previous.map(|(writer, _)| writer)), 1),
+            authors: SmallVec::from([(stamp.origin, first.previous.map(|(writer, _)| writer))]),
             words: Vec::with_capacity(first.onward.len()),
         };
         writer.columns[SEQUENCE][0] = first.id.sequence;
@@ -344,7 +344,8 @@ impl<'a> TableWriter<'a> {
 #[inline(always)]
 fn id_in(name: &[u8]) -> Option<Id> {
     let mut rest = Reader(name.strip_prefix(&[ENTRY])?);
-    Some(Id { ms: rest.shortest()?, sequence: rest.shortest()? }).filter(|_| rest.0.is_empty())
+    let id = Id { ms: rest.shortest()?, sequence: rest.shortest()? };
+    rest.0.is_empty().then_some(id)
 }
 
 /// Returns the numbers by which the member of an entry names an earlier id.
