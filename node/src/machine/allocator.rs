@@ -11,7 +11,7 @@
 
 use std::sync::Mutex;
 
-use mimalloc::sys::mi_option_page_reclaim_on_free;
+use mimalloc::sys::{mi_option_allow_thp, mi_option_page_reclaim_on_free};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -20,9 +20,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// thread.
 const NEVER: core::ffi::c_long = -1;
 
+/// Huge pages are allowed, and may be split to return memory. By default mimalloc returns only whole ones, so a few
+/// remaining blocks would keep most of a flushed store resident.
+const MAY_SPLIT: core::ffi::c_long = 1;
+
 /// Configures mimalloc to release a page whichever thread frees it. Has to be called before the workers start.
 pub(crate) fn configure() {
     mimalloc::option_set(mi_option_page_reclaim_on_free, NEVER);
+    mimalloc::option_set(mi_option_allow_thp, MAY_SPLIT);
 }
 
 /// Gives mimalloc a first arena that never has huge pages. Has to be called before the first allocation.

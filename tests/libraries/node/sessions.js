@@ -1,5 +1,11 @@
 /** Sessions: a returning visitor is recognized, a different one is not, and an ended session is forgotten. */
 const { deepEqual } = require('node:assert/strict');
+const { registerHooks } = require('node:module');
+
+// connect-redis exports itself only for `import`, which ignores NODE_PATH.
+registerHooks({
+  resolve: (name, context, next) => next(name, name === 'connect-redis' ? { conditions: ['import'] } : context),
+});
 const { RedisStore } = require('connect-redis');
 const express = require('express');
 const session = require('express-session');

@@ -15,6 +15,10 @@ from rq.timeouts import TimerDeathPenalty
 from features import DEADLINE_SECONDS, Server, equal, feature
 
 
+# While a worker in this process runs a task, Celery takes each wait for one inside a task.
+WAIT = {'timeout': 20, 'disable_sync_subtasks': False}
+
+
 def celery_app(server, **settings):
     """Returns a Celery application whose keys differ from those of other features."""
     options = {'global_keyprefix': server.prefix}
@@ -33,7 +37,7 @@ def celery_tasks(server):
 
     result = add.delay(2, 3)
     with start_worker(app, perform_ping_check=False):
-        equal(result.get(timeout=20), 5)
+        equal(result.get(**WAIT), 5)
 
 
 @feature('Celery results')
@@ -41,7 +45,7 @@ def celery_results(server):
     """Reads the result of a task that another worker has run."""
     app = celery_app(server)
     app.backend.store_result('task', {'sum': 5}, 'SUCCESS')
-    equal(app.AsyncResult('task').get(timeout=20), {'sum': 5})
+    equal(app.AsyncResult('task').get(**WAIT), {'sum': 5})
 
 
 @feature('RQ')

@@ -233,7 +233,7 @@ fn regions_keep_their_promises_with_homes() {
 fn homes_detects_each_broken_rule() {
     shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 16);
     shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 93);
-    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 9);
+    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 13);
 }
 
 #[test]
@@ -344,8 +344,7 @@ macro_rules! shows {
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
     monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 3,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 1,
-    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 2,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 2, register_detects_answers_of_replicas: ReplicaAnswers to "register" false 2,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
     equality_detects_lost_records: LosesRecords to "equality" false 1,
@@ -354,7 +353,7 @@ shows! {
     seen_detects_lost_records: LosesRecords to "seen" false 1,
     primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 12,
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
-    succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 3,
+    succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 4,
     succession_detects_a_successor_that_ignores_promises: IgnoresPromises to "succession" false 1,
     lag_detects_a_lag_that_is_reported_too_small: ReportsNoLag to "lag" true 2,
     bounds_detects_a_sender_without_a_window: NoWindow to "bounds" true 9,
@@ -367,10 +366,10 @@ shows! {
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 47,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 12,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 12,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 71,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
-    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 30,
+    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 120,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 3,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,

@@ -8,9 +8,12 @@ mod news;
 #[path = "../../src/turns.rs"]
 mod turns;
 
+// Loom's own `Arc` aborts the process if it is dropped while loom reports a deadlock.
+use std::sync::Arc;
+
 use loom::{
     model,
-    sync::{Arc, Mutex, Notify},
+    sync::{Mutex, Notify},
     thread,
 };
 use news::News;
