@@ -5,12 +5,12 @@
 //!
 //! This package is built without optimisation, so nothing on the path of a request belongs here.
 
+#[cfg(target_os = "linux")]
+mod before_main;
 mod certify;
 mod configure;
 mod gateway;
 mod health;
-#[cfg(target_os = "linux")]
-mod huge_pages;
 mod node;
 mod plan;
 mod shipped;

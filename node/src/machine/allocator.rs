@@ -24,7 +24,8 @@ const NEVER: core::ffi::c_long = -1;
 /// remaining blocks would keep most of a flushed store resident.
 const MAY_SPLIT: core::ffi::c_long = 1;
 
-/// Configures mimalloc to release a page whichever thread frees it. Has to be called before the workers start.
+/// Configures mimalloc to release a page whichever thread frees it. Has to be called before mimalloc starts.
+#[cfg(target_os = "linux")]
 pub(crate) fn configure() {
     mimalloc::option_set(mi_option_page_reclaim_on_free, NEVER);
     mimalloc::option_set(mi_option_allow_thp, MAY_SPLIT);

@@ -249,10 +249,12 @@ impl MemoryLimiter {
     }
 }
 
-/// Keeps huge pages out of what a process needs to start. Call it before the first allocation.
+/// Configures the allocator, and keeps huge pages out of what a process needs to start. Call it before the allocator
+/// starts.
 #[cfg(target_os = "linux")]
 pub fn begin() {
     allow_huge_pages(false);
+    allocator::configure();
     allocator::begin_with_small_pages();
 }
 
@@ -262,7 +264,6 @@ pub fn begin() {
 /// # Errors
 /// As [`limit`].
 pub fn prepare(config: &Memory) -> anyhow::Result<usize> {
-    allocator::configure();
     let maxmemory = config.maxmemory;
     let limit = limit(maxmemory).map_err(|why| anyhow::anyhow!("memory.maxmemory is {maxmemory}, but {why}"))?;
     allow_huge_pages(false);

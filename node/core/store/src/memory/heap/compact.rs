@@ -15,8 +15,8 @@ const FREE_SHARE: usize = 10;
 /// memory in use.
 const IDLE_GROWTH: usize = 64;
 
-/// The greatest block that the allocator places in a group with others, in bytes: mimalloc's large pages hold eight.
-const GROUPED_MAX: usize = 512 * 1024;
+/// The greatest block that the allocator places in a group with others, in bytes: mimalloc's medium pages hold six.
+const GROUPED_MAX: usize = 80 * 1024;
 
 impl Heap {
     /// Empties one sparse page, if the other pages of its class have enough free blocks, and gives it back to the
