@@ -58,7 +58,9 @@ impl Stripe {
         if ends_all && (database.is_none() || values == self.census.values && self.census.tombstones == 0) {
             self.counters.deleted += self.census.values as u64;
             self.empty();
-        } else if values > 0 || database.is_none() {
+        } else if values > 0 || database.is_none() || !ends_all && self.census.tombstones > 0 {
+            // Agreement: a hidden collection is no value, but the flush may end all that it lacks. A mirror serves it
+            // after the next piece, so its original has to do that too.
             self.flushes.begin_sweep(&slots, |slot| self.tables[self.slots.index(slot)].len() > 0);
             match database.filter(|_| ends_all) {
                 Some(database) => self.flushes.ended[database.number()] = self.census.of(database),
