@@ -60,7 +60,13 @@ impl Facts<'_> {
                 (true, false) => Time::ZERO,
                 // Agreement: no watermark will cover the last writes of a dead region, so only the forgotten ones
                 // count. Otherwise a remainder would refuse every whole copy.
-                (true, true) => here.forgotten_of(slot, origin),
+                (true, true) => {
+                    let last = Stamp { time: here.forgotten_of(slot, origin), origin };
+                    // No watermark covers those either. A source with a later write of that origin to this key has had
+                    // them, since not even a full node passes over a removal.
+                    let has_later = self.content.is_whole() && self.content.head.latest.covers(last);
+                    if has_later { Time::ZERO } else { last.time }
+                }
                 (false, _) => Time::MAX,
             };
             let heard = here.heard().at(slot, origin).min(forgotten);
