@@ -3,7 +3,7 @@
 //! A scan sends the records of all origins, and the end of an origin causes scans. Without the reports, these would send
 //! everything that the other regions have written since the link came up.
 
-use clock::{Origin, Time};
+use clock::{Origin, Stamp, Time};
 
 use super::Feed;
 use crate::progress::Matrix;
@@ -21,6 +21,10 @@ impl Feed {
                 continue;
             };
             for (origin, time) in report.iter().filter(|(of, time)| of.region() != own.region() && *time < Time::MAX) {
+                // Agreement: a third region's primary gets a slot back, and the consumer has not heard of that yet.
+                if origin.region() != region && !matrix.had_its_slots(Stamp { time, origin }) {
+                    continue;
+                }
                 // A report says nothing about the slots that an origin has given away.
                 // Agreement: the consumer may know of a slot move in a third region that this node has not heard of. The
                 // new owner's time then counts for that slot.

@@ -271,7 +271,7 @@ impl Intake {
                     return;
                 }
                 let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
-                if self.region == Some(origin.region()) && store.matrix().claimed_until(*origin) < Time::MAX {
+                if self.region == Some(origin.region()) && store.matrix().needs_direct(*origin) {
                     store.update_matrix(|matrix| matrix.note_direct(watermark));
                 } else if self.region.is_some_and(|sender| sender != origin.region()) {
                     let slots = about.cloned().unwrap_or_else(SlotSet::all);

@@ -78,6 +78,8 @@ struct Speaker {
     is_current: bool,
     /// Its latest watermark that has not come through a third region. It had no other slots until then.
     direct: Time,
+    /// Its first such watermark since it last got slots. The greatest time stands for none.
+    grown: Time,
     /// The part of the claim that no younger claim covers; never empty.
     slots: Arc<SlotSet>,
     /// The latest report of what it has seen: the least over its slots.
@@ -88,8 +90,8 @@ struct Speaker {
 
 impl Speaker {
     fn new(birth: Time, claim: Claim) -> Self {
-        let (slots, seen) = (claim.slots.clone(), Seen::new());
-        Self { birth, slots, claim, is_current: true, direct: Time::ZERO, seen, replicated: Time::MAX }
+        let (slots, seen, grown) = (claim.slots.clone(), Seen::new(), Time::MAX);
+        Self { birth, slots, claim, is_current: true, direct: Time::ZERO, grown, seen, replicated: Time::MAX }
     }
 }
 
@@ -134,7 +136,7 @@ impl Matrix {
             Some(speaker) => {
                 if !speaker.claim.slots.has_all(&claim.slots) {
                     // The latest report did not cover the additional slots.
-                    speaker.seen = Seen::new();
+                    (speaker.seen, speaker.grown) = (Seen::new(), Time::MAX);
                 }
                 (speaker.claim, speaker.is_current) = (claim.clone(), true);
             }
@@ -181,10 +183,22 @@ impl Matrix {
         speaker.filter(may_grow).map_or(Time::MAX, |speaker| speaker.direct)
     }
 
+    /// Returns whether a watermark from a speaker itself says anything new about its slots.
+    pub(crate) fn needs_direct(&self, origin: Origin) -> bool {
+        let speaker = self.regions.get(&origin.region()).and_then(|region| region.get(&origin));
+        speaker.is_some_and(|speaker| speaker.grown == Time::MAX) || self.claimed_until(origin) < Time::MAX
+    }
+
     /// Records a watermark that has come from its own speaker.
     pub(crate) fn note_direct(&mut self, Stamp { time, origin }: Stamp) {
         let speaker = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin));
-        speaker.into_iter().for_each(|speaker| speaker.direct = time);
+        speaker.into_iter().for_each(|speaker| (speaker.direct, speaker.grown) = (time, speaker.grown.min(time)));
+    }
+
+    /// Returns whether a speaker had all of its slots when it issued a watermark.
+    pub(crate) fn had_its_slots(&self, Stamp { time, origin }: Stamp) -> bool {
+        let speaker = self.regions.get(&origin.region()).and_then(|region| region.get(&origin));
+        speaker.is_some_and(|speaker| speaker.grown <= time)
     }
 
     /// Returns the origins that are only [relayed](super::relayed).
