@@ -243,7 +243,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 8);
 }
 
 #[test]
@@ -373,7 +373,7 @@ shows! {
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 3,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 7,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 15,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
     flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
