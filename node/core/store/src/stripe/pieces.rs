@@ -416,8 +416,12 @@ impl Stripe {
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
         let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
         let (is_lost, has_older) = (lost > before.cleared.time.max(before.dropped), stored.has_any_until(lost));
+        // Finality: the source forgets a removed member and keeps its key, so the floor of its slot does not rise. Once
+        // the collection lacks a part here, a third region could bring that member.
+        let traces = end.told.map(|told| &told.traces).filter(|traces| traces.may_have_members());
+        let floor = traces.map_or(end.floor, |traces| end.floor.max(Stamp::last_at(traces.latest)));
         if doubt > Time::ZERO && stored.has_any_until(doubt) {
-            self.drop_older(at, key, doubt.max(lost), end);
+            self.drop_older(at, key, doubt.max(lost), WholeEnd { floor, ..end });
             if is_value && (is_lost && end.source == Source::Region || self.is_listed_for(key, end)) {
                 self.ask_for(slot, key, before.top, end.now);
             }
@@ -437,7 +441,7 @@ impl Stripe {
             if doubt > Time::ZERO && collection.head.is_partial() {
                 // Finality: another region may send the missing part, with members that the source has deleted. The
                 // floor keeps those out.
-                collection.head.gone = collection.head.gone.max(end.floor);
+                collection.head.gone = collection.head.gone.max(floor);
             }
             has_changed = collection.head != before;
         });
