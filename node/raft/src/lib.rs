@@ -373,7 +373,7 @@ impl ControlPlane {
         match written {
             // Every command has an outcome; only Raft's own entries have none.
             Ok(Ok(response)) => response.data.map_or(Attempt::Failed(ProposeError::Undecided), Attempt::Done),
-            // A later leader may still have the entry. Only a proposal for any term is repeated: see the top of this file.
+            // A later leader may still have the entry. A proposal without a term is repeated: see the top of this file.
             Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) if term.is_some() => {
                 Attempt::Failed(ProposeError::Undecided)
             }

@@ -344,7 +344,8 @@ macro_rules! shows {
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
     monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 3,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 2, register_detects_answers_of_replicas: ReplicaAnswers to "register" false 2,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 2,
+    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 2,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
     equality_detects_lost_records: LosesRecords to "equality" false 1,

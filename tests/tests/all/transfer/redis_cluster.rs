@@ -34,8 +34,10 @@ impl RedisCluster {
         for (epoch, server) in (1..).zip(&mut servers) {
             cluster("SET-CONFIG-EPOCH").arg(epoch).exec(server)?;
         }
-        for (node, bus) in nodes.iter().zip(buses) {
-            servers.iter_mut().try_for_each(|it| cluster("MEET").arg("127.0.0.1").arg(node.port).arg(&bus).exec(it))?;
+        // No node meets itself: its own late greeting could make it a primary again after it has begun to follow.
+        for (index, (node, bus)) in nodes.iter().zip(buses).enumerate() {
+            let meet = |server: &mut Connection| cluster("MEET").arg("127.0.0.1").arg(node.port).arg(&bus).exec(server);
+            servers[..index].iter_mut().try_for_each(meet)?;
         }
         for shard in 0..2 {
             let primary: String = cluster("MYID").query(&mut servers[shard])?;
