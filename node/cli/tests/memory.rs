@@ -267,7 +267,8 @@ fn only_clients_that_do_not_read_are_closed_when_replies_use_too_much_memory() {
     until("the clients that do not read are closed", || field(&client.info("stats"), "evicted_clients") == "4");
     greedy.iter_mut().for_each(Raw::read_to_end);
     until("their memory is returned", || process.resident() < before + 64 * MIB);
-    assert_eq!(field(&client.info("clients"), "connected_clients"), "2");
+    // A worker closes the socket before it stops counting the client.
+    until("two clients are left", || field(&client.info("clients"), "connected_clients") == "2");
     for _ in 0..40 {
         assert_eq!(spared.line(), format!("${VALUE}"));
         spared.expect(&[&vec![b'x'; VALUE][..], b"\r\n"].concat());
