@@ -11,5 +11,5 @@ mod watch;
 mod world;
 
 pub use broken::Broken;
-pub use region::Region;
+pub use region::{Region, voters};
 pub use world::{Verdict, World, WorldOptions};

@@ -51,8 +51,8 @@ impl Region {
             What::Load(id, map) => self.load_in_cluster(index, id, &map),
             What::Asked(by, work, request) => self.asked(index, by, work, *request),
             What::Leadership => {
-                let process = &mut self.processes[index];
-                let leads = (self.raft.leader == (index, process.node.run)).then_some(self.raft.term);
+                let (has_leader, process) = (self.has_leader(), &mut self.processes[index]);
+                let leads = (has_leader && self.raft.leader == (index, process.node.run)).then_some(self.raft.term);
                 process.controller.handle_leadership(process.clock.at(self.now).monotonic, leads);
             }
             What::Outcome(term, map) => {
@@ -110,8 +110,9 @@ impl Region {
             }
             None => true,
         };
-        if is_in_term && self.is_running(self.raft.leader) {
+        if is_in_term && self.is_running(self.raft.leader) && self.has_leader() {
             let number = self.raft.append(proposer, Some(command));
+            self.note_entry(number);
             self.after_ms(8, Event::Commit(number));
             if matches!(proposer, Some(Proposer::Sequencer(..))) && self.random.random_ratio(1, 5) {
                 // A failure is worst at this moment.
@@ -137,12 +138,12 @@ impl Region {
         }
     }
 
-    /// Commits an entry of the current term, and all entries before it, if the leader is running and connected.
+    /// Commits an entry of the current term, and all entries before it, if the leader reaches a majority.
     pub(crate) fn commit(&mut self, number: u64) {
         if !self.raft.may_commit(number) {
             return;
         }
-        if !self.is_running(self.raft.leader) || self.cut_off.is_some_and(|(index, _)| index == self.raft.leader.0) {
+        if !self.reach_majority() {
             return self.after_ms(100, Event::Commit(number));
         }
         while let Some(entry) = self.raft.commit(number) {
@@ -182,8 +183,15 @@ impl Region {
         }
         let drawn = able[self.random.random_range(0..able.len())];
         let index = favoured.filter(|index| able.contains(index)).unwrap_or(drawn);
-        let (former, kept) = (self.raft.leader, self.random.random_range(0..=self.raft.uncommitted()));
+        let kept = self.random.random_range(0..=self.raft.uncommitted());
+        self.begin_term(index, kept);
+    }
+
+    /// Makes a node the leader. It has the first `kept` of the uncommitted entries.
+    pub(super) fn begin_term(&mut self, index: usize, kept: usize) {
+        let former = self.raft.leader;
         let (number, lost) = self.raft.elect((index, process_run(self, index)), kept);
+        self.note_entry(number);
         note!(self, "{index} leads in {:?}", self.raft.term);
         self.after_ms(10, Event::Commit(number));
         self.soon(index, 5, What::Leadership);
@@ -233,8 +241,10 @@ impl Region {
     /// Asks a majority whether there is a later leader.
     pub(crate) fn confirm(&mut self, asked: Asked) {
         let leads = self.raft.leader == asked.leader && self.raft.term == asked.term;
-        let is_heard = self.is_running(asked.leader) && !self.is_isolated(asked.leader.0);
-        if let Some(ready) = self.raft.ready.filter(|_| leads && is_heard) {
+        if let Some(ready) = self.raft.ready
+            && leads
+            && self.reach_majority()
+        {
             let (index, run) = asked.leader;
             self.after_ms(3, Event::For(index, run, What::Confirmed(asked, asked.map.max(ready))));
         }
@@ -251,7 +261,7 @@ impl Region {
         }
     }
 
-    fn is_isolated(&self, index: usize) -> bool {
+    pub(super) fn is_isolated(&self, index: usize) -> bool {
         self.cut_off.is_some_and(|(one, _)| one == index)
     }
 

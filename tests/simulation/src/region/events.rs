@@ -30,7 +30,10 @@ pub(crate) enum Event {
     /// Proposes a command to the current leader.
     Append(Option<Proposer>, MapCommand),
     Commit(u64),
+    /// A random node replaces a leader that has failed.
     Elect,
+    /// A tick passes for the voters.
+    Vote,
     /// The leader checks whether it still leads.
     Confirm(Asked),
     Operate,

@@ -38,7 +38,7 @@ impl Region {
     /// Takes the next step of a shutdown.
     pub(super) fn leave(&mut self, index: usize, has_worked: bool) {
         let led = match self.raft.leader {
-            leader if !self.is_running(leader) => Led::Not,
+            leader if !self.is_running(leader) || !self.has_leader() => Led::Not,
             (leader, _) if leader == index => Led::ByMe,
             _ => Led::ByOther,
         };

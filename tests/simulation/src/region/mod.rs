@@ -26,6 +26,7 @@ mod bystanders;
 mod clients;
 mod commands;
 mod control;
+mod elections;
 mod events;
 mod feeds;
 mod leaving;
@@ -43,6 +44,7 @@ mod sequencer;
 mod single;
 mod snapshots;
 mod unrest;
+pub mod voters;
 mod waits;
 mod weather;
 
@@ -65,6 +67,7 @@ use scenario::load::{Failure, Reply};
 
 use self::{
     clients::{CLIENTS, Client},
+    elections::Elections,
     events::{Asked, Event, What},
     feeds::Frame,
     primaries::may_change_primary,
@@ -135,6 +138,8 @@ pub struct Region {
     pub(crate) random: Pcg64Mcg,
     pub(crate) processes: Vec<Process>,
     pub(crate) raft: Raft,
+    /// The voters, if they elect the leaders.
+    elections: Option<Elections>,
     pub(crate) clients: Vec<Client>,
     pub(crate) load: Load,
     pub(crate) history: History,
@@ -278,6 +283,7 @@ impl Region {
             is_stormy,
             broken,
             raft: Raft::new(map, (0, nodes[0].run)),
+            elections: None,
             processes: Vec::new(),
             clients: (0..CLIENTS).map(|_| Client::default()).collect(),
             load,
@@ -544,6 +550,7 @@ impl Region {
                 self.check_primaries();
             }
             Event::Elect => self.elect(),
+            Event::Vote => self.vote(),
             Event::Confirm(asked) => self.confirm(asked),
             Event::Operate => {
                 if !self.is_over {

@@ -17,6 +17,7 @@ pub(crate) struct Raft {
     pub(crate) ready: Option<usize>,
     log: VecDeque<Entry>,
     appended: u64,
+    committed: u64,
 }
 
 /// An entry that is not committed yet.
@@ -44,7 +45,7 @@ impl Raft {
     /// Creates the log of a new cluster.
     pub(crate) fn new(founded: ClusterMap, leader: ProcessId) -> Self {
         let maps = vec![Arc::new(founded)];
-        Self { term: Term(1), leader, maps, ready: Some(0), log: VecDeque::new(), appended: 0 }
+        Self { term: Term(1), leader, maps, ready: Some(0), log: VecDeque::new(), appended: 0, committed: 0 }
     }
 
     /// Returns the newest committed map.
@@ -70,6 +71,16 @@ impl Raft {
         self.log.len()
     }
 
+    /// Returns how many of them a log has whose last entry has this number.
+    pub(crate) fn uncommitted_up_to(&self, number: u64) -> usize {
+        self.log.partition_point(|entry| entry.number <= number)
+    }
+
+    /// Returns the number of the last committed entry.
+    pub(crate) const fn committed(&self) -> u64 {
+        self.committed
+    }
+
     /// Appends an entry in the current term. Returns its number.
     pub(crate) fn append(&mut self, proposer: Option<Proposer>, command: Option<MapCommand>) -> u64 {
         self.appended += 1;
@@ -86,6 +97,7 @@ impl Raft {
     pub(crate) fn commit(&mut self, number: u64) -> Option<Entry> {
         self.log.front().filter(|entry| entry.number <= number)?;
         let entry = self.log.pop_front()?;
+        self.committed = entry.number;
         if entry.command.is_none() && entry.term == self.term {
             self.ready = Some(self.newest());
         }

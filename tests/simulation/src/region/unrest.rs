@@ -31,6 +31,13 @@ impl Region {
         Self { is_restless: true, ..region }
     }
 
+    /// As [`restless`](Self::restless), for a region whose voters elect each leader.
+    pub fn with_elections(seed: u64, broken: Option<Broken>) -> Self {
+        let mut region = Self::restless(seed, broken);
+        region.begin_elections();
+        region
+    }
+
     /// Deposes the leader, or lets a node be suspected or slow for a while.
     pub(super) fn disturb(&mut self) {
         if self.are_faults_suspended {
@@ -40,6 +47,8 @@ impl Region {
         let index = self.random.random_range(0..self.processes.len());
         let time = Duration::from_millis(self.random.random_range(DISTURBED_MS));
         match self.random.random_range(0..4) {
+            // Voters replace a leader that they do not hear.
+            0 | 1 if self.elections.is_some() => self.slow = Some((self.raft.leader.0, self.now + time)),
             // A former leader may lead again before it learns that it was deposed.
             0 => self.elect_anew(self.former_leader().map(|(index, _)| index)),
             1 => self.elect_anew(None),

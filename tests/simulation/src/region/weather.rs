@@ -185,7 +185,8 @@ impl Region {
             }
         }
         self.silent.insert(index, self.now);
-        if self.raft.leader == pid {
+        self.tell_voters();
+        if self.raft.leader == pid && self.elections.is_none() {
             self.after_ms(900, Event::Elect);
         }
         self.after(time, Event::Heal(index));
@@ -204,6 +205,7 @@ impl Region {
             self.begin(index);
         }
         self.processes[index].is_stopped = false;
+        self.tell_voters();
         for (_, event) in std::mem::take(&mut self.waiting) {
             self.after(Duration::ZERO, event);
         }

@@ -314,6 +314,9 @@ impl World {
                 let make = make(&mut random, place);
                 let mut region = Region::new(make, Pcg64Mcg::seed_from_u64(random.next_u64()));
                 region.is_traced = options.is_traced;
+                if options.has_elections && !region.make.is_single {
+                    region.begin_elections();
+                }
                 region
             })
             .collect();

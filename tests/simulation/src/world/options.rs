@@ -45,6 +45,8 @@ pub struct WorldOptions {
     pub is_busy: bool,
     /// Whether feeds put their items into sections, as they do when one thread is not enough.
     pub has_sections: bool,
+    /// Whether the voters of a cluster elect its leaders. Otherwise a random node replaces a failed one.
+    pub has_elections: bool,
     /// Whether the world has up to five regions, and always a shortage of memory: see `pressure`.
     pub is_pressed: bool,
     /// Whether the links of the first region use the previous version of the protocol.
@@ -76,7 +78,7 @@ type Kind = (&'static str, fn(u64) -> WorldOptions);
 
 impl WorldOptions {
     /// The kinds of worlds that sweeps run.
-    pub const KINDS: [Kind; 14] = [
+    pub const KINDS: [Kind; 15] = [
         ("calm", |seed| Self::new(seed, false)),
         ("stormy", |seed| Self::new(seed, true)),
         ("collections", Self::with_collections),
@@ -91,6 +93,7 @@ impl WorldOptions {
         ("busy", Self::with_busy_feeds),
         ("pressed", Self::with_pressure),
         ("sections", Self::with_sections),
+        ("elections", Self::with_elections),
     ];
 
     /// Returns the options of one of the [kinds](Self::KINDS). A suffix such as `-x4` sets the crowding. Before that,
@@ -121,6 +124,7 @@ impl WorldOptions {
             has_overtaking: false,
             is_busy: false,
             has_sections: false,
+            has_elections: false,
             is_pressed: false,
             has_older_peer: false,
             has_dying_region: false,
@@ -193,6 +197,18 @@ impl WorldOptions {
             _ => Self::with_overtaking(seed),
         };
         Self { has_sections: true, ..other }
+    }
+
+    /// Returns the options of a world with elections. The seed decides of which other kind it is.
+    pub const fn with_elections(seed: u64) -> Self {
+        let other = match seed % 17 {
+            0..6 => Self::new(seed, true),
+            6..9 => Self::with_collections(seed),
+            9..11 => Self::with_pressure(seed),
+            11..14 => Self::with_homes(seed),
+            _ => Self::with_snapshots(seed),
+        };
+        Self { has_elections: true, ..other }
     }
 
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.

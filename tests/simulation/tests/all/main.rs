@@ -4,6 +4,7 @@ mod kept;
 mod region;
 #[path = "../../../../node/core/store/tests/store/support/seeds.rs"]
 mod seeds;
+mod voters;
 mod worlds;
 
 /// Worlds spend a tenth of their time in the allocator of the system.

@@ -42,6 +42,11 @@ fn unrest_among_leaders_gives_no_slot_two_primaries_and_loses_no_replicated_writ
 }
 
 #[test]
+fn elected_leaders_give_no_slot_two_primaries_and_lose_no_replicated_write() {
+    run_all(Weather::Elections);
+}
+
+#[test]
 fn clean_stops_of_all_nodes_lose_nothing() {
     run_all(Weather::Restarts);
 }
@@ -81,6 +86,8 @@ enum Weather {
     ReplicasAway,
     /// Processes fail, leaders are deposed for no reason, and messages are late or lost.
     Restless,
+    /// The same unrest, and voters with slow disks elect each leader.
+    Elections,
     /// Replicas, or all nodes at once, stop with snapshots.
     Restarts,
     /// Any node stops with a snapshot, or fails and finds an old one.
@@ -97,6 +104,7 @@ impl Weather {
             Self::Stormy => Region::alone(seed, true, broken),
             Self::ReplicasAway => Region::with_replicas_away(seed, broken),
             Self::Restless => Region::restless(seed, broken),
+            Self::Elections => Region::with_elections(seed, broken),
             Self::Restarts => Region::with_snapshots(seed, false, broken),
             Self::StormyRestarts => Region::with_snapshots(seed, true, broken),
         }
@@ -110,6 +118,7 @@ impl Weather {
             Self::Stormy => "replicated_writes",
             Self::ReplicasAway => "freshly_moved_slots",
             Self::Restless => "unrest_among_leaders",
+            Self::Elections => "elected_leaders",
             Self::Restarts => "clean_stops",
             Self::StormyRestarts => "old_snapshots",
         }

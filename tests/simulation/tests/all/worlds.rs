@@ -28,6 +28,8 @@ const SEEDS_WITH_HOMES: u64 = 28;
 const SEEDS_WITH_BUSY_FEEDS: u64 = 16;
 /// How many worlds with sections one run has.
 const SEEDS_WITH_SECTIONS: u64 = 26;
+/// How many worlds with elections one run has.
+const SEEDS_WITH_ELECTIONS: u64 = 17;
 /// How many worlds with overtaking one run has.
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
@@ -41,6 +43,7 @@ const ONCE_FAILED: &str = include_str!("../../../seeds/worlds.txt");
 const ONCE_FAILED_WITH_OVERTAKING: &str = include_str!("../../../seeds/overtaking.txt");
 const ONCE_FAILED_BUSY: &str = include_str!("../../../seeds/busy.txt");
 const ONCE_FAILED_WITH_SECTIONS: &str = include_str!("../../../seeds/sections.txt");
+const ONCE_FAILED_WITH_ELECTIONS: &str = include_str!("../../../seeds/elections.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
@@ -129,6 +132,14 @@ fn regions_keep_their_promises_with_busy_feeds() {
 fn regions_keep_their_promises_with_sections() {
     for options in Seeds::choose(ONCE_FAILED_WITH_SECTIONS, SEEDS_WITH_SECTIONS).all().map(WorldOptions::with_sections)
     {
+        World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+    }
+}
+
+#[test]
+fn regions_keep_their_promises_with_elections() {
+    for seed in Seeds::choose(ONCE_FAILED_WITH_ELECTIONS, SEEDS_WITH_ELECTIONS).all() {
+        let options = WorldOptions::with_elections(seed);
         World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
     }
 }
@@ -310,6 +321,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_elections: true, .. } => (seed, "with_elections"),
         WorldOptions { seed, has_sections: true, .. } => (seed, "with_sections"),
         WorldOptions { seed, is_busy: true, .. } => (seed, "with_busy_feeds"),
         WorldOptions { seed, has_homes: true, .. } => (seed, "with_homes"),

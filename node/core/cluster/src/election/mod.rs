@@ -19,8 +19,6 @@
 //! All times are monotonic.
 
 mod heartbeats;
-#[cfg(test)]
-mod tests;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -215,5 +213,25 @@ impl Election {
         self.attempt = Some(Attempt { former, vote, until, granted, unanswered, rival, is_electing: false });
         self.is_behind = false;
         Step::Ask { vote, others, patience }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Answer, Election, RaftState, Step, Vote};
+
+    #[test]
+    fn majority_of_both_sets_is_needed_while_the_voters_change() {
+        let (voters, now) = ([[1, 2, 3].into(), [1, 4, 5].into()], Duration::from_secs(1));
+        let raft = RaftState { vote: Vote::default(), leads: false, voters: &voters, pace: Duration::ZERO };
+        let mut election = Election::new(1, false, Duration::ZERO);
+        assert!(matches!(election.poll(now, raft, 0.0), Some(Step::Ask { others, .. }) if others.len() == 4));
+        let steps = [1, 2, 3, 4].map(|voter| {
+            election.handle_answer(voter, Answer::Granted);
+            election.poll(now, raft, 0.0)
+        });
+        assert_eq!(steps, [None, None, None, Some(Step::Elect)]);
     }
 }
