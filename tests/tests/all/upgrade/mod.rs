@@ -105,7 +105,7 @@ fn new_version_opens_the_state_directories_of_a_released_cluster() {
         builds.released.run(&["cluster", "rebalance", "--weight", "0=50", "--yes", "--config", &config])?;
         fail_over(lab, &lab.regions[0], &lab.regions[0].nodes[2])?;
         until_follows(&lab.regions[0].nodes[0])?;
-        change_often(&lab.regions[0])?;
+        change_often(&Vec::from_iter(&lab.regions[0].nodes), 1)?;
         change_region(&lab.regions[0], &["ADD", "sa-east", "9", "127.0.0.1:1"])?;
         let region = &lab.regions[0];
         let before = until("all nodes know the map that has sa-east", || {
@@ -132,6 +132,35 @@ fn new_version_opens_the_state_directories_of_a_released_cluster() {
         }
         writes_in_all_slots(&lab.regions[0])
     });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn node_installs_the_raft_snapshot_of_a_leader_of_the_other_version() {
+    with_released_lab(Release::Previous, &["--regions=us-east"], |lab, builds| {
+        builds.new.install_at(&lab.regions[0].nodes[3])?;
+        returns_behind_the_log(&mut lab.regions[0], 3, 1).context("the leader is of the released version")?;
+        [2, 0].into_iter().try_for_each(|place| builds.new.roll(lab, 0, place))?;
+        fail_over(lab, &lab.regions[0], &lab.regions[0].nodes[3])?;
+        until_follows(&lab.regions[0].nodes[1])?;
+        returns_behind_the_log(&mut lab.regions[0], 1, 200).context("the leader is of the new version")?;
+        writes_in_all_slots(&lab.regions[0])
+    });
+}
+
+/// Stops a replica until the other nodes have truncated the entries that it needs. It then has to get their map.
+fn returns_behind_the_log(region: &mut Region, place: usize, first_port: usize) -> Result<()> {
+    let before = map_of(&region.nodes[place])?.epoch;
+    region.nodes[place].terminate()?;
+    let others = region.nodes.iter().enumerate().filter(|(other, _)| *other != place).map(|(_, node)| node);
+    change_often(&Vec::from_iter(others), first_port)?;
+    region.nodes[place].restart()?;
+    until("all nodes have the newest map", || {
+        let epochs = region.nodes.iter().map(|node| Ok(map_of(node)?.epoch)).collect::<Result<BTreeSet<_>>>()?;
+        ensure!(epochs.len() == 1 && epochs.first() > Some(&(before + CHANGES as u64)), "{before}, then {epochs:?}");
+        Ok(Some(()))
+    })?;
+    until_follows(&region.nodes[place])
 }
 
 #[test]
@@ -260,15 +289,17 @@ fn write(region: &Region, keys: &[String]) -> Result<()> {
     keys.iter().try_for_each(|key| Ok(client.run(key, redis::cmd("SET").arg(key).arg(&region.name))?))
 }
 
-/// Changes the map so many times that each node writes a snapshot of it and truncates its log.
-fn change_often(region: &Region) -> Result<()> {
+/// Changes the map so many times that each node writes a snapshot of it and truncates its log. The changes name
+/// ports from `first` on.
+fn change_often(nodes: &[&Node], first: usize) -> Result<()> {
     let change = |(index, node): (usize, &Node)| -> Result<()> {
         let (name, id) = (format!("region-{index}"), (20 + index).to_string());
-        let ports = 1..=CHANGES.div_ceil(region.nodes.len());
-        ports.into_iter().try_for_each(|port| change_region(node, &["ADD", &name, &id, &format!("127.0.0.1:{port}")]))
+        let mut ports = (first..).take(CHANGES.div_ceil(nodes.len()));
+        ports.try_for_each(|port| change_region(node, &["ADD", &name, &id, &format!("127.0.0.1:{port}")]))
     };
     thread::scope(|scope| {
-        let changing: Vec<_> = region.nodes.iter().enumerate().map(|node| scope.spawn(move || change(node))).collect();
+        let changing: Vec<_> =
+            nodes.iter().copied().enumerate().map(|node| scope.spawn(move || change(node))).collect();
         changing.into_iter().try_for_each(|thread| thread.join().expect("a change does not panic"))
     })
 }
