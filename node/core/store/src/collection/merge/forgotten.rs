@@ -145,7 +145,10 @@ impl Collection {
             let theirs = Tally::of(sent(&member.name));
             // A write stays: this region extends a field, and the field lapses at a source that has not seen the
             // extension. Its absence there is no removal.
-            let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| facts.source_has_seen(stamp));
+            // Finality: a field overwrites an older value and lapses, and the source forgets that early. This node takes
+            // over no trace of a write that it has seen, so it keeps the field for the regions with the older value.
+            let is_no_lapse = |stamp| facts.source_has_seen(stamp) && !facts.source_has_trace(&member.name, u64::MAX);
+            let knows_expiry = tally.expiry_stamp().is_none_or(is_no_lapse);
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
             let is_told = facts.sender.seen.is_some() || !piece.has_source();
             let is_covered =

@@ -8,7 +8,7 @@ use proptest::{
     sample::select,
 };
 
-use super::{Link, forget_early, node, replica_of, run, settle, tend};
+use super::{Link, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{at_ms, sampled};
 
 /// Too long for a lapsed field to keep.
@@ -32,6 +32,23 @@ fn agree_on(regions: &[Store; 2], ms: u64, expected: &str) {
     settle(&[&regions[0], &regions[1]], ms);
     assert_eq!(regions.each_ref().map(|store| field(store, "f", ms + 2)), [expected; 2]);
     assert!(regions.iter().all(|store| store.counters().refused_news == 0));
+}
+
+#[test]
+fn lapsed_field_ends_an_older_value_although_a_third_region_has_forgotten_it() {
+    let regions @ [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 10_000));
+    run(us, "HSET h other v", 1);
+    settle(&regions.each_ref(), 2);
+    run(us, "HSET h a old", 10);
+    run(eu, "HSETEX h PX 10 FIELDS 1 a new", 20);
+    settle(&[eu, asia], 21);
+    [eu, asia].iter().for_each(|store| tend(store, 10_000));
+    forget_early(asia, 10_001);
+    send_all(asia, eu, 10_002);
+    Link::new(eu, us, 10_003).flow(10_003);
+    assert_eq!(run(us, "HGET h a", 10_003), [""; 0]);
+    let ms = settle_and_ask(&regions.each_ref(), 10_004);
+    regions.iter().for_each(|store| assert_eq!(run(store, "HGETALL h", ms), ["other", "v"]));
 }
 
 #[test]
