@@ -127,6 +127,8 @@ impl Inflow {
         let frontier = report.iter().map(|(_, time)| time).max().unwrap_or_default();
         match (&self.purpose, self.incarnation) {
             (_, Some(incarnation)) => {
+                let others = report.iter().map(|(of, _)| of.region()).filter(|of| *of != incarnation.origin.region());
+                store.settings().set_newcomers_of_primary(others.fold(0, |all, of| all | 1 << of.number()));
                 store.settings().set_frontier(report.at(incarnation.origin));
                 store.settings().set_confirmed(report.listed(store.origin()).unwrap_or_default());
             }

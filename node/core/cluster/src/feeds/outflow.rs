@@ -75,15 +75,18 @@ impl Outflow {
 
     /// Returns what batches report: the frontier, in the name of this node's origin. For a new owner it also holds for
     /// the slots that have just moved here. A replica also gets the time of the
-    /// [confirmed](node_store::Settings::confirmed) writes, in the name of its own.
+    /// [confirmed](node_store::Settings::confirmed) writes, in the name of its own, and the names of the
+    /// [newcomers](Store::newcomers).
     pub fn report(&self, store: &Store) -> Seen {
         let (own, settings) = (store.origin(), store.settings());
         let confirmed = (Origin::new(own.region(), Incarnation::UNBORN), settings.confirmed());
-        let is_told = self.target.purpose == Purpose::Follow && confirmed.1 > Time::ZERO;
+        let newcomers =
+            || store.newcomers().map(|region| (Origin::new(region, Incarnation::UNBORN), Time::ZERO.next()));
+        let of_replica = (self.target.purpose == Purpose::Follow).then(|| newcomers().chain([confirmed]));
         let is_move = matches!(self.target.purpose, Purpose::Move(_));
         [(own, if is_move { store.frontier_of_owned() } else { settings.frontier() })]
             .into_iter()
-            .chain(is_told.then_some(confirmed))
+            .chain(of_replica.into_iter().flatten().filter(|(_, time)| *time > Time::ZERO))
             .collect()
     }
 

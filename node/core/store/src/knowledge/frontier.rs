@@ -58,18 +58,27 @@ impl Knowledge {
         let frontier = self.settings.frontier();
         let is_sent = || self.settings.peers() == 0 || self.coverage.is_sent(time, frontier) && self.is_covered(slot);
         let has_arrived =
-            || is_sent() && time <= self.arrived(slot) && !self.is_welcoming() && !self.has_gaps_of_absent(slot);
+            || is_sent() && time <= self.arrived(slot) && !self.awaits_newcomer() && !self.has_gaps_of_absent(slot);
         time <= frontier && has_arrived()
     }
 
     /// Returns a time up to which every region has seen a slot.
     pub(crate) fn settled(&self, slot: Slot) -> Time {
-        if self.is_welcoming() {
+        if self.awaits_newcomer() {
             // Agreement: a newcomer brings writes under the frontier, which a third region may not have yet.
             return Time::ZERO;
         }
         let of_giver = self.coverage.of_givers[self.slots.index(slot)].filter(|_| !self.is_covered(slot));
         of_giver.into_iter().fold(self.settings.frontier().min(self.arrived(slot)), Time::min)
+    }
+
+    /// Returns whether the frontier says nothing about a region that was just added, here or at this node's primary.
+    ///
+    /// A write stays: a replica gets an evicted write of a newcomer before it gets the map with that region. If it
+    /// forgot the marker, it would later tell the newcomer that the write had ended.
+    fn awaits_newcomer(&self) -> bool {
+        self.is_welcoming()
+            || self.settings.lacks_peer_of_primary() && self.origin().incarnation() == Incarnation::UNBORN
     }
 
     /// Returns the time after which a third region may still bring what a collection lacks; the greatest if there is no

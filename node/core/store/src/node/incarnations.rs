@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use clock::{Incarnation, Origin, RegionId, Time};
 
 use super::Store;
-use crate::progress::{Forgetting, Matrix, Seen};
+use crate::{
+    progress::{Forgetting, Matrix, Seen},
+    records::regions_in,
+};
 
 impl Store {
     /// Raises the base of `seen` if too many ended incarnations are listed. `seen` is what this node has seen in all
@@ -93,6 +96,12 @@ impl Store {
     /// Returns the peers that are no newcomers, with one bit for each id.
     pub fn settled_peers(&self) -> u64 {
         self.settings.peers() & !self.lock(0).knowledge.newcomers()
+    }
+
+    /// Returns the peers that were just added.
+    pub fn newcomers(&self) -> impl Iterator<Item = RegionId> + use<> {
+        let peers = self.settings.peers();
+        regions_in(if peers == 0 { 0 } else { peers & !self.settled_peers() })
     }
 
     /// Treats all peers as just added, except those that a snapshot names as [`settled`](Self::settled_peers).

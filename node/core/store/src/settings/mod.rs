@@ -61,6 +61,7 @@ pub struct Settings {
     /// Whether the speakers have changed since the frontier was last computed.
     pub(crate) has_new_speakers: AtomicBool,
     confirmed: AtomicU64,
+    newcomers_of_primary: AtomicU64,
     exchanged: AtomicU64,
     batch_stretch: AtomicU32,
     /// The number of stripes if the totals may lag behind them, and else zero; and by how many bytes each.
@@ -132,6 +133,7 @@ impl Default for Settings {
             copied_as_of: AtomicU64::new(u64::MAX),
             has_new_speakers: AtomicBool::new(false),
             confirmed: AtomicU64::new(0),
+            newcomers_of_primary: AtomicU64::new(0),
             exchanged: AtomicU64::new(0),
             batch_stretch: AtomicU32::new(1),
             lax_stripes: AtomicUsize::new(0),

@@ -122,6 +122,16 @@ impl Settings {
         self.confirmed.store(time.ntp64(), Relaxed);
     }
 
+    /// Notes the regions that the primary of this replica has just added, with one bit for each id.
+    pub fn set_newcomers_of_primary(&self, regions: u64) {
+        self.newcomers_of_primary.store(regions, Relaxed);
+    }
+
+    /// Returns whether one of those regions is no peer here yet.
+    pub(crate) fn lacks_peer_of_primary(&self) -> bool {
+        self.newcomers_of_primary.load(Relaxed) & !self.peers() != 0
+    }
+
     /// Returns the time up to which every record that any region has is known to have arrived here.
     pub(crate) fn exchanged(&self) -> Time {
         Time::from_ntp64(self.exchanged.load(Relaxed))

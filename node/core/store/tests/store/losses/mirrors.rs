@@ -315,3 +315,19 @@ fn replica_gets_back_the_members_that_have_expired_only_by_the_stamps_of_its_pri
     feed.flow(30);
     assert_eq!(members(replica, 30), ["a", "b"]);
 }
+
+#[test]
+fn replica_forgets_no_write_of_a_region_that_only_its_primary_has_added() {
+    let [primary, new] = &[node(1, 1, 1 << 12), node(2, 2, 1 << 12)];
+    let replica = &replica_among(primary, 1);
+    run(new, "SET {t}k v", 5);
+    tend(primary, 10_000);
+    primary.set_peers(&[(new.origin().region(), None)], at_ms(10_000).wall);
+    Link::new(new, primary, 10_001).flow(10_001);
+    evict(primary, "{t}k", 10_002);
+    replica.settings().set_newcomers_of_primary(primary.newcomers().map(|region| 1 << region.number()).sum());
+    replica.settings().set_frontier(primary.settings().frontier());
+    Link::new(primary, replica, 10_003).flow(10_003);
+    tend(replica, 10_004);
+    assert_eq!([primary, replica].map(|store| store.census().tombstones), [1, 1], "both keep the marker");
+}
