@@ -101,8 +101,10 @@ impl Meeting<'_> {
         if self.sent.terms_in_doubt(&self.held, unknown).is_empty() {
             return Some(false);
         }
-        if self.sent.writes().all(|write| facts.has_seen(write)) && !self.is_source_current() {
+        if self.sent.writes().all(|write| facts.has_seen(write)) && !(can_vouch && self.is_source_current()) {
             // Finality: all regions see a drain, and an older piece is repeated. It would bring drained shares back.
+            // A write stays: a region still hides the sum, and sends it as an answer. If that hid the remainder again,
+            // the regions would take turns for as long as a dead one stops the frontier.
             return None;
         }
         let is_whole = can_vouch && facts.is_settled(gone.max(Stamp::last_at(dropped)));
