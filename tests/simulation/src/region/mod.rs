@@ -9,6 +9,7 @@
 //! time, because a shard with a single replica survives only one failure. A third weather tests slots that have just
 //! moved: the replicas of their new shard are away when its primary fails ([`Region::with_replicas_away`]). A fourth
 //! adds unrest to the storm: leaders are deposed for no reason, and messages are late or lost ([`Region::restless`]).
+//! In a fifth, voters elect those leaders ([`Region::with_elections`]).
 //!
 //! A region can be alone ([`Region::alone`]) and judge itself, or it is one of several linked regions that a
 //! [`World`](crate::World) runs.
