@@ -25,13 +25,15 @@ pub struct Outflow {
     scans: VecDeque<(Option<u64>, Slot, Seen)>,
     /// How many drops had begun when the connection did.
     drops: Option<u64>,
+    /// The other regions at the last [look](Self::poll_news), with one bit for each id.
+    peers: u64,
 }
 
 impl Outflow {
     /// Creates an end without a connection.
     pub fn new(target: Target) -> Self {
         let acknowledged = SeenTable::new(SlotRange::ALL);
-        Self { target, returned: SlotSet::new(), acknowledged, scans: VecDeque::new(), drops: None }
+        Self { target, returned: SlotSet::new(), acknowledged, scans: VecDeque::new(), drops: None, peers: 0 }
     }
 
     /// Begins a connection, and returns the epoch for its greeting. Returns `None` during a drop: the other end must
@@ -88,6 +90,13 @@ impl Outflow {
             .into_iter()
             .chain(of_replica.into_iter().flatten().filter(|(_, time)| *time > Time::ZERO))
             .collect()
+    }
+
+    /// Returns a report that cannot wait for its turn, since the regions have changed. Call it after each
+    /// [fill](Self::fill): a replica has to learn of a newcomer with the first batch that has one of its records.
+    pub fn poll_news(&mut self, store: &Store) -> Option<Seen> {
+        let peers = store.settings().peers();
+        (std::mem::replace(&mut self.peers, peers) != peers).then(|| self.report(store))
     }
 
     /// Fills a batch of about `room` bytes. If that drains the feed, also returns what the other end has once it has
@@ -169,7 +178,7 @@ mod tests {
     use crate::{Assignment, Epoch, Id, NodeId, Progress, Purpose, Run, ShardIncarnation, Transfers, feeds::Inflow};
 
     #[test]
-    fn replica_knows_which_writes_are_confirmed() {
+    fn replica_is_told_of_confirmed_writes_and_of_newcomers() {
         let (node, start) = (NodeId(Id::from_bytes([1; Id::BYTES])), Time::from_unix_ms(1_800_000_000_000));
         let incarnation = ShardIncarnation::of_lone_node(RegionId::MIN, clock::State::FIRST, start);
         let options = StoreOptions {
@@ -182,7 +191,7 @@ mod tests {
         };
         let (primary, replica) = (Store::new(&options), Store::new(&options));
         replica.follow(incarnation.origin, start);
-        let outflow = Outflow::new(Target { purpose: Purpose::Follow, node, address: "replica".into() });
+        let mut outflow = Outflow::new(Target { purpose: Purpose::Follow, node, address: "replica".into() });
         let assignment = Assignment::Replica { incarnation, primary: node, address: "primary".into() };
         let mut inflow = Inflow::accept(&assignment, node, Purpose::Follow).unwrap();
         primary.settings().set_frontier(start);
@@ -191,6 +200,12 @@ mod tests {
             inflow.handle_report(&replica, &outflow.report(&primary));
             assert_eq!((replica.settings().frontier(), replica.settings().confirmed()), (start, confirmed));
         }
+        let new = RegionId::new(2).unwrap();
+        assert_eq!(outflow.poll_news(&primary), None);
+        primary.set_peers(&[(new, None)], start);
+        let news = outflow.poll_news(&primary).unwrap();
+        assert!(news.listed(Origin::new(new, Incarnation::UNBORN)).is_some());
+        assert_eq!(outflow.poll_news(&primary), None);
     }
 
     #[test]

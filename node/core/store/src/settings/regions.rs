@@ -8,7 +8,7 @@ use super::Settings;
 
 impl Settings {
     /// Returns the other regions, with one bit for each id.
-    pub(crate) fn peers(&self) -> u64 {
+    pub fn peers(&self) -> u64 {
         self.peers.load(Relaxed)
     }
 

@@ -234,6 +234,7 @@ impl Source for Feeding<'_> {
         if feed.position() != position || self.outflow.target.purpose != Purpose::Follow {
             sender.note_change(now);
         }
+        self.outflow.poll_news(store).into_iter().for_each(|report| sender.set_row(report));
         sender.fed(now, polled);
         self.watermark = settled;
     }
