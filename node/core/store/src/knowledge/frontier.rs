@@ -116,9 +116,10 @@ impl Knowledge {
         self.coverage.owned.is_none()
     }
 
-    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
-    pub(crate) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
-        if let Some((former, owned)) = self.coverage.owned.as_ref().zip(owned.as_ref()) {
+    /// Sets the slots that this node owns. The frontier is not about new ones until it has passed a
+    /// [later time](Self::cover_taken_by).
+    pub(crate) fn set_owned(&mut self, owned: Arc<SlotSet>) {
+        if let Some(former) = &self.coverage.owned {
             let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
             taken.subtract(former);
             if self.settings.frontier() > Time::ZERO {
@@ -130,10 +131,17 @@ impl Knowledge {
             }
             if !taken.is_empty() {
                 self.coverage.taken(self.settings.frontier()).into_iter().for_each(|before| taken.add(before));
-                self.coverage.taken = (taken, until);
+                self.coverage.taken = (taken, Time::MAX);
             }
         }
-        self.coverage.owned = owned;
+        self.coverage.owned = Some(owned);
+    }
+
+    /// Notes that the reports of other regions cover the slots that were just taken by the time `until`.
+    pub(crate) fn cover_taken_by(&mut self, until: Time) {
+        if self.coverage.taken.1 == Time::MAX {
+            self.coverage.taken.1 = until;
+        }
     }
 
     /// Returns the frontier, lowered to that of each giver whose slots have just moved here.

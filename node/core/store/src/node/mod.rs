@@ -401,11 +401,17 @@ impl Store {
         self.replace_owned(owned, left);
     }
 
+    /// Agreement: a slot moves here, and a remainder arrives at once. Only a stripe that knows that it owns the slot
+    /// answers with the older part.
     fn replace_owned(&self, mut owned: MutexGuard<'_, Owned>, slots: SlotSet) {
-        owned.slots = Some(Arc::new(slots));
+        let slots = Arc::new(slots);
+        owned.slots = Some(slots.clone());
         self.events.set_owned(owned.slots.clone());
         self.owned_changes.fetch_add(1, Relaxed);
         drop(owned);
+        (0..self.stripes()).for_each(|index| self.lock(index).knowledge.set_owned(slots.clone()));
+        // `advance_frontier` may have visited the stripes before they had these slots. It has to do so again.
+        self.stripes_told.store(u64::MAX, Relaxed);
         self.wake_all();
     }
 
@@ -519,7 +525,7 @@ impl Store {
         if self.stripes_told.swap(changes + matrix.changes(), Relaxed) != changes + matrix.changes() {
             for index in 0..self.stripes() {
                 let mut stripe = self.lock(index);
-                stripe.knowledge.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
+                stripe.knowledge.cover_taken_by(now.wall.after(matrix.forgetting().after));
                 stripe.knowledge.note_unsent(self.settings.frontier());
                 stripe.knowledge.fold_forgotten(exchanged);
                 stripe.knowledge.reopen_members();

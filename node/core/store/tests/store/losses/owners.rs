@@ -204,3 +204,20 @@ fn removed_members_of_a_slot_that_has_left_do_not_hold_back_those_of_others() {
     assert!(us.settings().frontier() > at_ms(2).wall);
     assert_eq!(us.settings().tombstone_bytes(), 0);
 }
+
+#[test]
+fn new_owner_answers_a_remainder_before_its_next_periodic_work() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1 << 12));
+    run(us, "SADD {t}k a", 1);
+    settle(&[us, eu], 2);
+    let mut others = SlotSet::all();
+    others.subtract(&the_slot());
+    eu.set_owned(others, 1);
+    eu.advance_frontier(at_ms(5));
+    eu.set_owned(SlotSet::all(), 2);
+    evict(us, "{t}k", 6);
+    run(us, "SADD {t}k b", 7);
+    Link::new(us, eu, 8).flow(8);
+    Link::new(eu, us, 9).flow(9);
+    assert_eq!(members(us, 9), ["a", "b"]);
+}
