@@ -66,8 +66,9 @@ impl Outflow {
             Purpose::Return => {
                 store.distrust_base(&mut seen);
                 // The next primary may have them, and this feed may never finish.
-                let dropped = store.drop_unseen_fills(consumer, &seen);
-                host.progress().record_unsure(&dropped);
+                let mut unsure = store.drop_unseen_fills(consumer, &seen);
+                unsure.add(&store.slots_with_unseen_regains(consumer, &seen));
+                host.progress().record_unsure(&unsure);
                 store.distrust_other_regions(consumer, &mut seen);
                 seen.join_table(&self.acknowledged);
                 Feed::of_returned(store, consumer, seen)

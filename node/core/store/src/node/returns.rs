@@ -7,12 +7,12 @@
 use std::{sync::PoisonError, time::Duration};
 
 use clock::{Now, Origin, Stamp, Time};
-use node_protocol::slot::SlotSet;
+use node_protocol::slot::{Slot, SlotSet};
 
 use super::Store;
 use crate::{
     memory::Entry,
-    progress::{Seen, SeenTable, all_of},
+    progress::{Seen, SeenTable, all_of, is_real},
 };
 
 /// For calls that must not advance the clocks of the stripes.
@@ -66,6 +66,19 @@ impl Store {
                 seen.join(slot, &there.with(|of, time| Some(if of == primary { time } else { time.min(frontier) })));
             }
         }
+    }
+
+    /// Returns the slots in which this node has regained a value later than a `primary` has `seen` any predecessor.
+    ///
+    /// Finality: a primary evicts a key, gets it back, and is replaced before its replica has it again. No feed returns
+    /// that old stamp. Unless the slot is copied whole, this node keeps a key that no command can change.
+    pub fn slots_with_unseen_regains(&self, primary: Origin, seen: &SeenTable) -> SlotSet {
+        let is_predecessor = |of: Origin| of.region() == primary.region() && of != primary && is_real(of);
+        let is_unseen = |slot: &Slot| {
+            let regained = self.lock(self.stripe_of(*slot)).table(*slot).differs_until;
+            regained > Time::ZERO && seen.of(*slot).iter().all(|(of, time)| !is_predecessor(of) || time < regained)
+        };
+        self.owned_or_all().iter().filter(is_unseen).collect()
     }
 
     /// Drops the fills that a `primary` has not `seen`. Returns their slots.
