@@ -558,6 +558,11 @@ impl<'e> Edit<'e> {
             // No other region holds the collection that had this expiry.
             collection.head.kept = None;
             collection.head.end_expiry();
+            // A write stays: a cluster without peers evicts a collection, and a later peer has its own members of the
+            // key. The dropped writes count as forgotten. If they were missing, that peer would drop its older members.
+            let head = &mut collection.head;
+            (head.gone, head.lost) = (head.gone.max(head.lacks.greatest()), head.missing());
+            head.lacks.0.clear();
         }
         let is_known = !begins_remainder && collection.head.expiry_since().time > collection.head.dropped;
         let is_empty = || is_known && collection.members.view_at(self.now).is_empty();
