@@ -71,7 +71,7 @@ impl Raft {
         self.log.len()
     }
 
-    /// Returns how many of them a log has whose last entry has this number.
+    /// Returns how many uncommitted entries are in a log that ends with this number.
     pub(crate) fn uncommitted_up_to(&self, number: u64) -> usize {
         self.log.partition_point(|entry| entry.number <= number)
     }

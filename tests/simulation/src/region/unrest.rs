@@ -31,7 +31,7 @@ impl Region {
         Self { is_restless: true, ..region }
     }
 
-    /// As [`restless`](Self::restless), for a region whose voters elect each leader.
+    /// As [`restless`](Self::restless), but voters elect each leader.
     pub fn with_elections(seed: u64, broken: Option<Broken>) -> Self {
         let mut region = Self::restless(seed, broken);
         region.begin_elections();
