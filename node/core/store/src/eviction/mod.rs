@@ -50,7 +50,7 @@ impl Evictor {
     pub(super) fn choose(&mut self, values: &mut Values<'_>, now: Time, insists: bool) -> Choice {
         self.follow_policy(values);
         match values.settings.usage() {
-            Usage::Queues => self.queues.choose(values, insists),
+            Usage::Queues => self.queues.choose(values, now, insists),
             Usage::Time | Usage::Frequency => self.pool.choose(values, now, insists),
         }
     }

@@ -24,22 +24,25 @@ use crate::{
     limits::{EVICTION_POOL, EVICTION_VISITS_MAX},
     memory::{Bucket, Entry},
     records::{Address, KeyHash},
-    settings::{EvictionPolicy, Settings},
+    settings::EvictionPolicy,
 };
 
 /// Returns the eviction score of an entry; the greatest score is evicted first.
-fn score(policy: EvictionPolicy, held: Entry<'_>, now: Time, settings: &Settings) -> u64 {
+fn score(policy: EvictionPolicy, held: Entry<'_>, now: Time, values: &Values<'_>) -> u64 {
+    let settings = values.settings;
     match policy {
         // It stays the same until the entry is used.
         EvictionPolicy::AllKeysS3Fifo | EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => {
             u64::MAX / 2 - settings.use_clock.reading(now) + idle_ticks(held.access(), now, settings)
         }
+        // The other policies may choose a value that was just written. It gets a score below all of theirs, by its age.
+        _ if values.is_on_its_way(held, now) => 1 + now.since(held.newest().time).as_millis() as u64,
         // Of equal counts the oldest value goes, so that each new one has the same time to be used.
         EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
             !(u64::from(decayed(held.access(), now, settings)) << 56 | held.stamp().time.ntp64() >> 8)
         }
         EvictionPolicy::VolatileTtl => u64::MAX - held.expiry().map_or(u64::MAX, |expiry| expiry.unix_ms()),
-        EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom | EvictionPolicy::NoEviction => 0,
+        EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom | EvictionPolicy::NoEviction => u64::MAX,
     }
 }
 
@@ -112,7 +115,7 @@ impl Pool {
             self.publish();
             let still_there = values.table(slot).with_hash(hash).find(|handle| {
                 let held = values.entry(*handle);
-                values.is_evictable(held) && held.stamp() == stamp && score(policy, held, now, values.settings) >= least
+                values.is_evictable(held) && held.stamp() == stamp && score(policy, held, now, values) >= least
             });
             if let Some(handle) = still_there {
                 return Ok((Address { slot, hash }, handle));
@@ -158,7 +161,7 @@ impl Pool {
             }
             for handle in found {
                 let held = values.entry(handle);
-                let score = score(policy, held, now, values.settings);
+                let score = score(policy, held, now, values);
                 let hash = values.hash_of(handle);
                 if policy.is_lfu() {
                     // Its count may have decayed since it became a candidate.

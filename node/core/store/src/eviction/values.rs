@@ -1,11 +1,13 @@
 //! What eviction sees of a stripe, and what it answers.
 
+use clock::{RegionId, Time};
 use foldhash::fast::FixedState;
 use node_protocol::slot::{Slot, SlotRange};
 
 use crate::{
+    limits::EVICTION_WAIT_MAX,
     memory::{Census, Entry, Handle, Heap, SlotTable},
-    records::{Address, KeyHash, Kind, Prefixes},
+    records::{Address, KeyHash, Kind, Prefixes, Reach},
     settings::Settings,
 };
 
@@ -34,6 +36,7 @@ pub(crate) struct Values<'a> {
     pub(crate) census: &'a Census,
     pub(crate) prefixes: &'a Prefixes,
     pub(crate) settings: &'a Settings,
+    pub(crate) region: RegionId,
 }
 
 impl Values<'_> {
@@ -52,5 +55,18 @@ impl Values<'_> {
     /// Returns whether an entry is a value that its prefix does not spare.
     pub(super) fn is_evictable(&self, entry: Entry<'_>) -> bool {
         entry.kind() == Kind::Value && self.prefixes.rule(entry.key()).is_evictable
+    }
+
+    /// Returns whether a value is a recent write of this region that other regions have yet to confirm.
+    ///
+    /// A write stays: if such a value is evicted before a feed has sent it, every region loses it.
+    pub(super) fn is_on_its_way(&self, entry: Entry<'_>, now: Time) -> bool {
+        let (settings, write) = (self.settings, entry.newest());
+        settings.has_peers()
+            && write.time > settings.confirmed().max(settings.frontier())
+            && now < write.time.after(EVICTION_WAIT_MAX)
+            && write.origin.region() == self.region
+            && !entry.is_fill()
+            && self.prefixes.rule(entry.key()).reach == Reach::Values
     }
 }

@@ -216,7 +216,8 @@ impl Stripe {
 
     #[inline(always)]
     fn with_evictor<T>(&mut self, work: impl FnOnce(&mut Evictor, &mut Values<'_>) -> T) -> T {
+        let region = self.origin().region();
         let Self { evictor, slots, tables, heap, hasher, census, prefixes, settings, .. } = self;
-        work(evictor, &mut Values { slots, tables, heap, hasher, census, prefixes, settings })
+        work(evictor, &mut Values { slots, tables, heap, hasher, census, prefixes, settings, region })
     }
 }

@@ -6,7 +6,8 @@ use clock::Now;
 use node_protocol::slot::SlotRange;
 use node_store::{
     EvictionPolicy, Expiry, Feed, Intake, OutOfMemory, Polled, Prefixes, Rule, Scope, Seen, SeenTable, Store,
-    StoreOptions, limits::STRIPES_MAX,
+    StoreOptions,
+    limits::{EVICTION_WAIT_MAX, STRIPES_MAX},
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -406,6 +407,40 @@ fn s3fifo_prefers_victims_that_all_regions_have() {
     store.settings().set_max_memory(store.settings().used_bytes() * 2 / 3);
     store.make_room(at_ms(20).wall).unwrap();
     assert!((1..500).step_by(2).all(|number| held(&store, &name(number)).is_some()));
+}
+
+/// Fills a linked store with values that are in use, and writes a burst of new ones that no region has confirmed.
+/// Returns how many of those are evicted `ms` later, when the burst goes on.
+fn lost_of_burst(policy: EvictionPolicy, ms: u64) -> usize {
+    const BURST: usize = 400;
+    let store = queued(&StoreOptions { peers: vec![region(2)], ..options(4, 64) });
+    store.settings().set_policy(policy);
+    let set = |number, expiry_ms, now: Now| {
+        store.make_room(now.wall).expect("values may go");
+        write(&store, &name(number), &[b'v'; 1_000], in_ms(expiry_ms), now);
+    };
+    for number in 0..2_000 {
+        set(number, 1 << 30, at_ms(0));
+        (0..3).for_each(|_| read(&store, number, at_ms(0)));
+    }
+    store.settings().set_frontier(at_ms(10).wall);
+    (KEYS..KEYS + BURST / 2).for_each(|number| set(number, 1 << 20, at_ms(20)));
+    (KEYS + BURST / 2..KEYS + BURST).for_each(|number| set(number, 1 << 20, at_ms(20 + ms)));
+    (KEYS..KEYS + BURST).filter(|number| held(&store, &name(*number)).is_none()).count()
+}
+
+#[test]
+fn burst_evicts_no_write_that_is_on_its_way_to_other_regions() {
+    for (policy, _) in EvictionPolicy::NAMES.into_iter().filter(|(policy, _)| *policy != EvictionPolicy::NoEviction) {
+        assert_eq!(lost_of_burst(policy, 100), 0, "{policy:?}");
+    }
+}
+
+#[test]
+fn write_that_stays_unconfirmed_counts_like_any_other_value() {
+    for policy in [EvictionPolicy::AllKeysS3Fifo, EvictionPolicy::AllKeysLfu, EvictionPolicy::VolatileTtl] {
+        assert!(lost_of_burst(policy, EVICTION_WAIT_MAX.as_millis() as u64 + 10) > 50, "{policy:?}");
+    }
 }
 
 #[test]

@@ -7,6 +7,9 @@
 //! bytes. A ticket has the size of its value when that was new, so the small queue counts with the growth that its
 //! recent values have had.
 //!
+//! The small queue also grows while its values are still on their way to other regions. So a burst of writes evicts
+//! older values, and not its own.
+//!
 //! A hit only counts in the entry, and touches no queue.
 //!
 //! # One order for all stripes
@@ -25,6 +28,8 @@ use std::sync::{
     Arc,
     atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
+
+use clock::Time;
 
 use self::{
     ghosts::{GhostClock, Ghosts},
@@ -158,6 +163,16 @@ impl Order {
         let step = if queue == SMALL { values } else { -values } / self.tickets.load(Relaxed).max(1) as f64;
         self.share.store((self.share() + step).clamp(SHARE_MIN, SHARE_MAX).to_bits(), Relaxed);
     }
+
+    /// Lets the small queue keep all that it has, and a few more values. Returns whether the main queue is due now.
+    fn yield_to_main(&self) -> bool {
+        let needed = self.small_bytes() / self.all_bytes() + ADAPTION_MAX / self.tickets.load(Relaxed).max(1) as f64;
+        let has_room = needed <= SHARE_MAX;
+        if has_room {
+            self.share.store(needed.max(self.share()).to_bits(), Relaxed);
+        }
+        has_room
+    }
 }
 
 /// The part of the queues that one stripe keeps.
@@ -209,7 +224,7 @@ impl Queues {
     }
 
     /// Handles the ticket that is due in this stripe. If `insists`, its value is chosen however much it was used.
-    pub(crate) fn choose(&mut self, values: &mut Values<'_>, insists: bool) -> Choice {
+    pub(crate) fn choose(&mut self, values: &mut Values<'_>, now: Time, insists: bool) -> Choice {
         let due = self.order.due_queue();
         let queue = if self.queues[due].len() > 0 { due } else { 1 - due };
         let Some(ticket) = self.pop_ticket(queue) else {
@@ -229,6 +244,9 @@ impl Queues {
             (_, uses) if is_ahead && self.deferrals > 0 => {
                 self.deferrals -= 1;
                 self.push_ticket(values, queue, ticket.at(), handle, uses);
+            }
+            (SMALL, uses) if !insists && values.is_on_its_way(held, now) && self.order.yield_to_main() => {
+                self.push_ticket(values, SMALL, ticket.at(), handle, uses);
             }
             _ => {
                 // During a cut all values may be ahead. Passing over them would only disturb the order.
