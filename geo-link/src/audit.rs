@@ -10,7 +10,7 @@ use std::{
 
 use clock::{Now, RegionId, Time};
 use geo_link_core::{
-    link::{Auditor, audit_is_conclusive, next_audit},
+    link::{Auditor, Checksums, audit_is_conclusive, next_audit},
     stream::Audit,
 };
 use node_protocol::slot::{Slot, SlotRange};
@@ -27,7 +27,7 @@ use crate::{limits::SLOTS_NAMED_MAX, region::Region};
 /// The checksums of this node, and their comparison with those of all peers.
 pub(crate) struct Audits {
     auditor: Mutex<Auditor>,
-    ours: watch::Sender<Option<Arc<Audit>>>,
+    ours: watch::Sender<Option<Arc<Checksums>>>,
 }
 
 impl Audits {
@@ -36,7 +36,7 @@ impl Audits {
     }
 
     /// Returns a receiver for the audits to send to peers.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Arc<Audit>>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Arc<Checksums>>> {
         self.ours.subscribe()
     }
 
@@ -56,15 +56,15 @@ impl Region {
         audit_is_conclusive(self.lag(from, now), self.options.audit_interval)
     }
 
-    /// Handles the audit of a peer.
-    pub(crate) fn audited(&self, from: RegionId, theirs: &Audit, now: Now) {
+    /// Handles the audit of a peer that speaks this version of the protocol.
+    pub(crate) fn audited(&self, from: RegionId, theirs: &Audit, version: u16, now: Now) {
         let is_current = self.is_current(from, now);
-        self.audits.auditor().heard(from, theirs, is_current);
+        self.audits.auditor().heard(from, theirs, version, is_current);
         self.show_audit(from);
     }
 
     /// Stores a new audit of this node, and publishes it to the links.
-    fn took(&self, ours: Audit, now: Now) {
+    fn took(&self, ours: Checksums, now: Now) {
         self.audits.ours.send_replace(Some(Arc::new(ours.clone())));
         self.audits.auditor().took(ours, |from| self.is_current(from, now));
         self.peers.all().iter().for_each(|peer| self.show_audit(peer.peer.id));
@@ -105,17 +105,23 @@ pub(crate) async fn run(region: &Region, ending: &CancellationToken) {
         }
         tokio::select! {
             () = ending.cancelled() => return,
-            ours = audit(&region.store, at) => region.took(ours, region.now()),
+            ours = checksums(&region.store, at) => region.took(ours, region.now()),
         }
     }
 }
 
 /// Computes the checksums of all slots that the node owns.
-async fn audit(store: &Store, at: Time) -> Audit {
+async fn checksums(store: &Store, at: Time) -> Checksums {
+    let unstamped = audit(store, at, false).await;
+    let stamped = if store.settings().has_older_region() { Some(audit(store, at, true).await) } else { None };
+    Checksums { unstamped, stamped }
+}
+
+async fn audit(store: &Store, at: Time, has_stamps: bool) -> Audit {
     let ranges = store.owned().map_or_else(|| vec![SlotRange::ALL], |owned| owned.ranges().to_vec());
     let mut sums: BTreeMap<Slot, Digest> = BTreeMap::new();
     for slots in ranges {
-        let digests = Digests { slots: slots.clone(), sections: Sections::Slots(1), at };
+        let digests = Digests { slots: slots.clone(), sections: Sections::Slots(1), at, has_stamps };
         let mut next = Some((slots.first, ScanPosition::default()));
         while let Some(from) = next {
             let portion = digests.step(store, from);

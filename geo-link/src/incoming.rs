@@ -145,8 +145,8 @@ impl Sink for Link<'_> {
         match event {
             ReceiverEvent::Greeted(hello) => self.admit(&hello, receiver, now),
             ReceiverEvent::Audited(audit) => {
-                if let Some(id) = self.stream.id() {
-                    region.audited(id.region(), &audit, now);
+                if let Some((id, version)) = self.stream.id().zip(receiver.version()) {
+                    region.audited(id.region(), &audit, version, now);
                 }
             }
             ReceiverEvent::Held(ahead) => {

@@ -11,8 +11,8 @@ use std::{
 use clock::{Now, Origin};
 use geo_link_core::{
     limits::LARGE_ITEM_BYTES,
-    link::{Departures, fill, handle_sender_event},
-    stream::{Audit, Packed, Phase, Refusal, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
+    link::{Checksums, Departures, fill, handle_sender_event},
+    stream::{Packed, Phase, Refusal, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
 use node_store::Feed;
 use tokio::{
@@ -128,7 +128,7 @@ struct Link<'a, C> {
     is_repeated: bool,
     /// When the status was last updated, in monotonic time.
     published: Option<Duration>,
-    audits: watch::Receiver<Option<Arc<Audit>>>,
+    audits: watch::Receiver<Option<Arc<Checksums>>>,
     /// The parent of log messages. Entering it for each turn would be slow.
     span: Span,
 }
@@ -225,8 +225,8 @@ impl<C> Source for Link<'_, C> {
         sender.set_row(row);
         if self.audits.has_changed().unwrap_or(false) {
             let is_current = region.is_current(self.peer.peer.id, now);
-            if let Some(audit) = &*self.audits.borrow_and_update() {
-                let mut audit = Audit::clone(audit);
+            let ours = self.audits.borrow_and_update();
+            if let Some(mut audit) = ours.as_ref().and_then(|ours| ours.in_version(sender.version())).cloned() {
                 audit.is_current = is_current;
                 sender.tell(&audit);
             }

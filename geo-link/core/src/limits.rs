@@ -36,6 +36,9 @@ pub const TRACES_SINCE: u16 = 6;
 /// The first version whose batches date relayed watermarks.
 pub const DATES_SINCE: u16 = 6;
 
+/// The first version whose audits leave out stamps.
+pub(crate) const UNSTAMPED_AUDITS_SINCE: u16 = 6;
+
 /// The first version whose batches have sections.
 pub const SECTIONS_SINCE: u16 = 6;
 

@@ -18,6 +18,8 @@
 //! all clocks, so no value is counted as expired on one side only.
 //!
 //! # Differences that are not faults
+//! Checksums cover keys, values and expiries. Older peers also count stamps, which can differ in regions that agree.
+//!
 //! A region that evicts lacks the evicted values. Records that were forgotten above the frontier may be missing in one
 //! region but not in another. The audit reports these as differences, so an alert on it has to take into account
 //! whether a region evicts.
@@ -30,7 +32,7 @@ use std::{collections::BTreeMap, time::Duration};
 use clock::{RegionId, Time};
 use node_protocol::slot::Slot;
 
-use crate::stream::Audit;
+use crate::{limits::UNSTAMPED_AUDITS_SINCE, stream::Audit};
 
 /// Returns the time until the next round, and the instant for its checksums.
 pub fn next_audit(wall: Time, interval: Duration) -> (Duration, Time) {
@@ -46,10 +48,26 @@ pub fn audit_is_conclusive(lag: Duration, interval: Duration) -> bool {
     lag <= interval / 2
 }
 
+/// The checksums of this node for one instant.
+#[derive(Clone, Debug)]
+pub struct Checksums {
+    /// Those of what readers see.
+    pub unstamped: Audit,
+    /// Those that include stamps; `None` without an older peer.
+    pub stamped: Option<Audit>,
+}
+
+impl Checksums {
+    /// Returns the checksums that a link with this version of the protocol carries.
+    pub const fn in_version(&self, version: u16) -> Option<&Audit> {
+        if version >= UNSTAMPED_AUDITS_SINCE { Some(&self.unstamped) } else { self.stamped.as_ref() }
+    }
+}
+
 /// Compares the checksums of this node with those of other regions.
 #[derive(Debug, Default)]
 pub struct Auditor {
-    ours: Option<Audit>,
+    ours: Option<Checksums>,
     peers: BTreeMap<RegionId, Compared>,
 }
 
@@ -57,10 +75,19 @@ pub struct Auditor {
 #[derive(Debug, Default)]
 struct Compared {
     /// The other region's checksums for instants for which this node has none yet.
-    told: BTreeMap<Slot, (Time, u64)>,
+    told: BTreeMap<Slot, Told>,
     /// The slots that differed in the last comparison.
     pairs: BTreeMap<Slot, Pair>,
     compared: u64,
+}
+
+/// A checksum of another region.
+#[derive(Clone, Copy, Debug)]
+struct Told {
+    at: Time,
+    sum: u64,
+    /// The version of the protocol in which it has come.
+    version: u16,
 }
 
 /// Two different checksums of a slot.
@@ -76,29 +103,31 @@ struct Pair {
 impl Auditor {
     /// Sets the checksums of all slots of this node. `is_current` returns for a region whether all its writes have
     /// arrived here, except those younger than half an interval.
-    pub fn took(&mut self, ours: Audit, is_current: impl Fn(RegionId) -> bool) {
+    pub fn took(&mut self, ours: Checksums, is_current: impl Fn(RegionId) -> bool) {
+        let Audit { at, sums, .. } = &ours.unstamped;
         for (from, peer) in &mut self.peers {
-            peer.pairs.retain(|slot, _| ours.sums.contains_key(slot));
+            peer.pairs.retain(|slot, _| sums.contains_key(slot));
             let told = std::mem::take(&mut peer.told);
             if is_current(*from) {
-                told.iter().for_each(|(slot, (at, sum))| peer.compare(*slot, *at, *sum, &ours));
+                told.iter().for_each(|(slot, told)| peer.compare(*slot, *told, &ours));
             }
             // Checksums for a later instant are compared when this node has checksums for that instant.
-            peer.told =
-                told.into_iter().filter(|(slot, (at, _))| *at > ours.at && ours.sums.contains_key(slot)).collect();
+            peer.told = told.into_iter().filter(|(slot, told)| told.at > *at && sums.contains_key(slot)).collect();
         }
         self.ours = Some(ours);
     }
 
-    /// Handles the checksums of another region. Slots that this node does not own are ignored.
-    pub fn heard(&mut self, from: RegionId, theirs: &Audit, is_current: bool) {
+    /// Handles the checksums of another region, which have come in a `version` of the protocol. Slots that this node
+    /// does not own are ignored.
+    pub fn heard(&mut self, from: RegionId, theirs: &Audit, version: u16, is_current: bool) {
         let Some(ours) = self.ours.as_ref().filter(|_| theirs.is_current) else { return };
         let peer = self.peers.entry(from).or_default();
-        for (slot, sum) in theirs.sums.iter().filter(|(slot, _)| ours.sums.contains_key(slot)) {
-            if theirs.at > ours.at {
-                peer.told.insert(*slot, (theirs.at, *sum));
+        for (&slot, &sum) in theirs.sums.iter().filter(|(slot, _)| ours.unstamped.sums.contains_key(slot)) {
+            let told = Told { at: theirs.at, sum, version };
+            if told.at > ours.unstamped.at {
+                peer.told.insert(slot, told);
             } else if is_current {
-                peer.compare(*slot, theirs.at, *sum, ours);
+                peer.compare(slot, told, ours);
             }
         }
     }
@@ -121,8 +150,9 @@ impl Auditor {
 }
 
 impl Compared {
-    fn compare(&mut self, slot: Slot, at: Time, theirs: u64, ours: &Audit) {
-        let Some(ours) = ours.sums.get(&slot).copied().filter(|_| ours.at == at) else { return };
+    fn compare(&mut self, slot: Slot, Told { at, sum: theirs, version }: Told, ours: &Checksums) {
+        let ours = ours.in_version(version).filter(|ours| ours.at == at);
+        let Some(&ours) = ours.and_then(|ours| ours.sums.get(&slot)) else { return };
         self.compared += 1;
         if theirs == ours {
             self.pairs.remove(&slot);
@@ -143,8 +173,8 @@ mod tests {
     use node_protocol::slot::Slot;
     use node_store::{Digest, Record, State};
 
-    use super::{Auditor, next_audit};
-    use crate::stream::Audit;
+    use super::{Auditor, Checksums, next_audit};
+    use crate::{limits::PROTOCOL_VERSION, stream::Audit};
 
     const PEER: RegionId = RegionId::MIN;
 
@@ -164,14 +194,19 @@ mod tests {
         Audit { is_current: true, ..Audit::new(at(round), slots) }
     }
 
+    /// The same for a node without older peers.
+    fn own(round: u64, slots: &[(u16, u8)]) -> Checksums {
+        Checksums { unstamped: audit(round, slots), stamped: None }
+    }
+
     fn differing(auditor: &Auditor) -> Vec<u16> {
         auditor.differing(PEER).map(Slot::number).collect()
     }
 
     /// Runs a round with the checksums of both sides.
     fn round(auditor: &mut Auditor, number: u64, ours: &[(u16, u8)], theirs: &[(u16, u8)]) {
-        auditor.took(audit(number, ours), |_| true);
-        auditor.heard(PEER, &audit(number, theirs), true);
+        auditor.took(own(number, ours), |_| true);
+        auditor.heard(PEER, &audit(number, theirs), PROTOCOL_VERSION, true);
     }
 
     #[test]
@@ -201,12 +236,27 @@ mod tests {
     #[test]
     fn order_of_the_two_sides_does_not_matter() {
         let mut auditor = Auditor::default();
-        auditor.took(audit(0, &[(1, 1)]), |_| true);
+        auditor.took(own(0, &[(1, 1)]), |_| true);
         for number in 1..3 {
-            auditor.heard(PEER, &audit(number, &[(1, 2), (7, 7)]), true);
-            auditor.took(audit(number, &[(1, 1)]), |_| true);
+            auditor.heard(PEER, &audit(number, &[(1, 2), (7, 7)]), PROTOCOL_VERSION, true);
+            auditor.took(own(number, &[(1, 1)]), |_| true);
         }
         assert_eq!((differing(&auditor), auditor.compared(PEER)), (vec![1], 2));
+    }
+
+    #[test]
+    fn older_peer_is_compared_by_checksums_with_stamps() {
+        for (version, has_stamps, slots, compared) in
+            [(5, true, vec![1], 4), (6, true, vec![2], 4), (5, false, vec![], 0)]
+        {
+            let mut auditor = Auditor::default();
+            for number in 1..3 {
+                let stamped = has_stamps.then(|| audit(number, &[(1, 3), (2, 4)]));
+                auditor.took(Checksums { stamped, ..own(number, &[(1, 1), (2, 2)]) }, |_| true);
+                auditor.heard(PEER, &audit(number, &[(1, 1), (2, 4)]), version, true);
+            }
+            assert_eq!((differing(&auditor), auditor.compared(PEER)), (slots, compared), "version {version}");
+        }
     }
 
     #[test]
@@ -222,9 +272,9 @@ mod tests {
     fn nothing_is_compared_while_either_side_is_behind() {
         let mut auditor = Auditor::default();
         for number in 1..4 {
-            auditor.took(audit(number, &[(1, 1)]), |_| false);
-            auditor.heard(PEER, &audit(number, &[(1, 2)]), false);
-            auditor.heard(PEER, &Audit { is_current: false, ..audit(number, &[(1, 2)]) }, true);
+            auditor.took(own(number, &[(1, 1)]), |_| false);
+            auditor.heard(PEER, &audit(number, &[(1, 2)]), PROTOCOL_VERSION, false);
+            auditor.heard(PEER, &Audit { is_current: false, ..audit(number, &[(1, 2)]) }, PROTOCOL_VERSION, true);
         }
         assert_eq!((differing(&auditor), auditor.compared(PEER)), (vec![], 0));
     }
@@ -234,7 +284,7 @@ mod tests {
         let mut auditor = Auditor::default();
         (1..3).for_each(|number| round(&mut auditor, number, &[(1, 1), (2, 1)], &[(1, 2), (2, 2)]));
         assert_eq!(differing(&auditor), [1, 2]);
-        auditor.took(audit(3, &[(2, 1)]), |_| true);
+        auditor.took(own(3, &[(2, 1)]), |_| true);
         assert_eq!(differing(&auditor), [2]);
         auditor.forget(PEER);
         assert_eq!(differing(&auditor), []);

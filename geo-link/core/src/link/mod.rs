@@ -25,7 +25,7 @@ mod split;
 mod unwanted;
 
 pub use admission::{LinkId, check_version};
-pub use audit::{Auditor, audit_is_conclusive, next_audit};
+pub use audit::{Auditor, Checksums, audit_is_conclusive, next_audit};
 pub use departures::{Behind, Departures};
 pub use entitlement::check_own;
 pub use incoming::{CloneProgress, Incoming};

@@ -14,6 +14,9 @@
 //! them at any time, so the caller names an instant somewhat *ahead* of all clocks. Values that expire before it are
 //! left out everywhere, swept or not, and so are such fields of a hash.
 //!
+//! Stamps can be left out, too. Regions that agree may have different stamps for a collection: one of them may have
+//! forgotten its latest write, a removal, early.
+//!
 //! Fills are left out, and so are the keys whose values do not reach all regions.
 //!
 //! # Sections
@@ -27,7 +30,7 @@
 //! and the caller has to ask again. Writes never hide a difference: if a slot is not written to, each of its records is
 //! counted exactly once.
 
-use clock::Time;
+use clock::{Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -139,6 +142,8 @@ pub struct Digests {
     pub sections: Sections,
     /// The instant for which the values are summed.
     pub at: Time,
+    /// Whether their stamps count.
+    pub has_stamps: bool,
 }
 
 /// The result of one step.
@@ -191,7 +196,8 @@ impl Digests {
                 if portion.digests.len() <= section {
                     portion.digests.resize(section + 1, Digest::default());
                 }
-                portion.digests[section].add(Digest::of(record, at_ms));
+                let stamp = if self.has_stamps { record.stamp } else { Stamp::ZERO };
+                portion.digests[section].add(Digest::of(&Record { stamp, ..*record }, at_ms));
                 true
             });
             if let Some(position) = stopped {
@@ -244,7 +250,7 @@ mod tests {
     fn digests(store: &Store, slots: SlotRange, sections: Sections) -> (Vec<Digest>, usize) {
         let mut all = vec![Digest::default(); sections.count(&slots)];
         let (mut next, mut steps) = (Some((slots.first, ScanPosition::default())), 0);
-        let walk = Digests { slots, sections, at: AT };
+        let walk = Digests { slots, sections, at: AT, has_stamps: true };
         while let Some(from) = next {
             let portion = walk.step(store, from);
             for (digest, more) in all[portion.first..].iter_mut().zip(portion.digests) {

@@ -45,6 +45,11 @@ impl Settings {
         self.without_collections.are_gone(self.peers(), now)
     }
 
+    /// Returns whether a feed goes to a region that runs a version before 0.4.0.
+    pub fn has_older_region(&self) -> bool {
+        self.without_remainders.regions.load(Relaxed) & self.peers() != 0
+    }
+
     /// Returns whether a write to a collection that was dropped here may leave its older members to other regions. An
     /// older node would end them.
     pub(crate) fn takes_remainders(&self, now: Time) -> bool {

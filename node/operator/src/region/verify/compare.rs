@@ -2,7 +2,7 @@
 //!
 //! For each key, the greatest version among all regions is the *newest*. Versions are ordered as in `merge`, so the
 //! newest is what all regions would hold if nothing stood in the way. A region that does not hold it differs, unless
-//! readers find no value there and should find none. These are the cases, with the words that a person reads:
+//! readers find there what they should: the same value and expiry, or no value. These are the cases, with the words that a person reads:
 //!
 //! | word | the region | can it be repaired |
 //! |---|---|---|
@@ -143,6 +143,10 @@ fn what(row: Option<&Row>, floor: Stamp, newest: &Row, holder: &SlotRows, at_ms:
         return (is_shown || row.is_readable(at_ms)).then_some(What::Torn).filter(|_| row != newest);
     }
     if row.is_readable(at_ms) {
+        if is_shown && (row.content, row.expiry) == (newest.content, newest.expiry) {
+            // Equal collections have different stamps if one region has forgotten the latest removal early.
+            return None;
+        }
         let stamp = row.version.stamp;
         let was_seen = holder.seen.at(stamp.origin) >= stamp.time;
         return Some(if was_seen { What::Older } else { What::Conflict });

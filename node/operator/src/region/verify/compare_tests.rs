@@ -84,6 +84,14 @@ fn what_readers_cannot_see_is_no_difference() {
 }
 
 #[test]
+fn equal_values_agree_whatever_their_stamps() {
+    let older = Row { content: 7, ..value(5, 2) };
+    assert_eq!(found(region(value(7, 1), 0, 99), region(older, 0, 99)), []);
+    let expiring = Row { expiry: Some(Expiry::at_unix_ms(AT_MS)), ..older };
+    assert_eq!(found(region(value(7, 1), 0, 99), region(expiring, 0, 99)), [(1, What::Older)]);
+}
+
+#[test]
 fn each_of_three_regions_is_compared_with_the_newest() {
     let regions = [region(value(5, 1), 0, 99), region(value(7, 2), 0, 99), region(None, 0, 99)];
     let found: Vec<_> = differences(&regions).into_iter().map(|found| (found.region, found.what)).collect();

@@ -41,7 +41,7 @@ pub(in crate::serving::command) fn digest(call: Context<'_, '_, '_>) -> Done {
     }
     let at_ms = number::parse_i64(&args[4]).and_then(|ms| u64::try_from(ms).ok()).ok_or(Failure::NOT_AN_INTEGER)?;
     let cursor = ScanCursor::parse(&args[5])?.and_then(|cursor| cursor.within(&slots));
-    let digests = Digests { sections: sections(args.from(6))?, at: Time::from_unix_ms(at_ms), slots };
+    let digests = Digests { sections: sections(args.from(6))?, at: Time::from_unix_ms(at_ms), slots, has_stamps: true };
     refuse_others(&call, &digests.slots)?;
     let cursor = cursor.ok_or(Failure::text("ERR the cursor is after the last slot"))?;
     let portion = digests.step(call.keyspace.store(), (cursor.slot(), cursor.position()));

@@ -2,7 +2,7 @@
 
 use node_store::Store;
 
-use super::{Link, evict, forget_early, node, replica_of, run, settle, settle_and_ask, tend};
+use super::{Link, digest, evict, forget_early, node, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, nodes::try_to_evict};
 
 /// For each type, how clients add the member `#` to the key `$`, take it out if it is the first, and read all.
@@ -199,4 +199,22 @@ fn regions_agree_on_the_expiry_whenever_the_emptied_collection_is_forgotten() {
             }
         }
     }
+}
+
+#[test]
+fn equal_hashes_have_equal_digests_although_one_region_has_forgotten_the_latest_removal() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    settle(&[&us, &eu], 2);
+    let (mut east, mut west) = (Link::new(&us, &eu, 4), Link::new(&eu, &us, 4));
+    run(&eu, "HSET {t}k stays 1", 5);
+    let (batch, _) = west.send(at_ms(5), 1 << 20);
+    run(&us, "HSET {t}k goes 1", 6);
+    run(&us, "HDEL {t}k goes", 7);
+    east.flow(7);
+    forget_early(&us, 8);
+    west.deliver(&batch, at_ms(9), || {});
+    let ms = settle_and_ask(&[&us, &eu], 10);
+    assert_eq!([&us, &eu].map(|store| run(store, "HGETALL {t}k", ms)), [["stays", "1"]; 2]);
+    assert_ne!(digest(&us, true, ms), digest(&eu, true, ms), "the stamps differ");
+    assert_eq!(digest(&us, false, ms), digest(&eu, false, ms));
 }

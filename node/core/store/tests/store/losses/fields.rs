@@ -1,14 +1,13 @@
 //! The expiry of a field belongs to its value, in all regions and on replicas.
 
-use node_protocol::slot::SlotRange;
-use node_store::{Digest, Digests, ScanPosition, Sections, Store};
+use node_store::{Digest, Store};
 use proptest::{
     collection::vec,
     prelude::{prop_assert_eq, proptest},
     sample::select,
 };
 
-use super::{Link, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, tend};
+use super::{Link, digest, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, tend};
 use crate::support::{at_ms, sampled};
 
 /// Too long for a lapsed field to keep.
@@ -227,23 +226,18 @@ fn large_hash_expires_in_steps_and_leaves_nothing() {
     }
 }
 
-fn digest(store: &Store, ms: u64) -> Digest {
-    let walk = Digests { slots: SlotRange::ALL, sections: Sections::Buckets(1), at: at_ms(ms).wall };
-    walk.step(store, (SlotRange::ALL.first, ScanPosition::default())).digests[0]
-}
-
 #[test]
 fn digest_has_the_expiries_and_does_not_depend_on_the_sweep() {
     for fields in [3, 300] {
         let sets: Vec<_> = (0..fields).map(|field| format!("HSETEX h PX {} FIELDS 1 f{field} v", 99 + field)).collect();
         let [us, eu] = regions_with(&sets.iter().map(String::as_str).collect::<Vec<_>>());
         tend(&us, 102);
-        assert_eq!((us.counters().expired_fields, digest(&us, 102)), (2, digest(&eu, 102)));
-        assert_ne!(digest(&eu, 101), digest(&eu, 102));
-        assert_eq!(digest(&eu, 999), Digest::default());
+        assert_eq!((us.counters().expired_fields, digest(&us, true, 102)), (2, digest(&eu, true, 102)));
+        assert_ne!(digest(&eu, true, 101), digest(&eu, true, 102));
+        assert_eq!(digest(&eu, true, 999), Digest::default());
     }
     let [one, other] = [100, 101].map(|ms| regions_with(&[&format!("HSETEX h PX {ms} FIELDS 1 f v")]));
-    assert_ne!(digest(&one[0], 5), digest(&other[0], 5));
+    assert_ne!(digest(&one[0], true, 5), digest(&other[0], true, 5));
 }
 
 const COMMANDS: [&str; 14] = [

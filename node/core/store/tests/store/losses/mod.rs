@@ -31,6 +31,6 @@ mod traces;
 mod unsent;
 
 use crate::support::nodes::{
-    Link, ask, evict, fill, forget_early, links, members, node, read, replica_among, replica_of, run, send_all, settle,
-    settle_and_ask, settle_first, tend, the_slot,
+    Link, ask, digest, evict, fill, forget_early, links, members, node, read, replica_among, replica_of, run, send_all,
+    settle, settle_and_ask, settle_first, tend, the_slot,
 };

@@ -8,11 +8,11 @@ use node_protocol::{
     command_table::resolve,
     database::Database,
     resp::{ArgsBuf, Protocol, Reply},
-    slot::{Slot, SlotSet},
+    slot::{Slot, SlotRange, SlotSet},
 };
 use node_store::{
-    Asker, Asking, Changes, Claim, Computed, Feed, FeedItem, Intake, Kind, Polled, Scope, Seen, Store, StoreOptions,
-    keyspace::Keyspace,
+    Asker, Asking, Changes, Claim, Computed, Digest, Digests, Feed, FeedItem, Intake, Kind, Polled, ScanPosition,
+    Scope, Sections, Seen, Store, StoreOptions, keyspace::Keyspace,
 };
 
 use super::{at_ms, options, origin, parcel::Parcel, region, seeds::variable};
@@ -194,6 +194,12 @@ pub(crate) fn send_all(from: &Store, to: &Store, ms: u64) {
     let mut link = Link::new(from, to, ms);
     link.feed = Feed::clone_all(from, Scope::Region(from.origin().region()), to.origin());
     link.flow(ms);
+}
+
+/// Returns the digest of all keys, as of a time.
+pub(crate) fn digest(store: &Store, has_stamps: bool, ms: u64) -> Digest {
+    let walk = Digests { slots: SlotRange::ALL, sections: Sections::Buckets(1), at: at_ms(ms).wall, has_stamps };
+    walk.step(store, (SlotRange::ALL.first, ScanPosition::default())).digests[0]
 }
 
 /// Returns the slot of the keys with the tag `{t}`.
