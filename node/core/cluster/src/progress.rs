@@ -130,10 +130,10 @@ impl Progress {
         (self.serves, self.followed, self.has_returned, self.is_outdated) = (None, None, false, false);
     }
 
-    /// Records that the store stamps under this incarnation.
+    /// Records that the store stamps under this incarnation. It is the full copy of that incarnation.
     pub fn serves(&mut self, incarnation: Incarnation) {
-        (self.serves, self.holds, self.until) = (Some(incarnation), Some(incarnation), Time::MAX);
-        (self.failed_over.1, self.warm) = (self.failed_over.0, None);
+        self.record_full_copy(incarnation);
+        (self.serves, self.until) = (Some(incarnation), Time::MAX);
     }
 
     /// Records that a replica begins to follow the incarnation `next`. Its store stamped as `former` before.
@@ -336,6 +336,17 @@ mod tests {
         primary.record_returned(&super::SlotSet::all());
         let saved = primary.held_since(Default::default()).map(|held| held.incarnation);
         assert_eq!((saved, primary.may_be_fed()), (Some(FORMER), false));
+    }
+
+    #[test]
+    fn replica_that_is_promoted_before_its_full_copy_can_save() {
+        let mut node = Progress::default();
+        node.record_full_copy(FORMER);
+        node.follows(Incarnation::UNBORN, NEXT);
+        node.record_returned(&super::SlotSet::all());
+        assert_eq!(node.held_since(Default::default()), None);
+        node.serves(NEXT.next());
+        assert_eq!(node.held_since(Default::default()).map(|held| held.incarnation), Some(NEXT.next()));
     }
 
     #[test]
