@@ -55,8 +55,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
             // A replica that no region has waited for takes over, and cannot know which keys have ended. It drops its
-            // fills, and doubts a listed value until it has fetched it again.
-            || (key.is_filled() || key.prefix == Prefix::Listed && at < Duration::MAX)
+            // fills and the values that it may have missed an invalidation of. It fetches a listed value again.
+            || (key.is_filled() || key.prefix == Prefix::Invalidations || key.prefix == Prefix::Listed && at < Duration::MAX)
                 && history.skips_replicas
                 && history.may_be_lost(region, self.write.called, at)
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
