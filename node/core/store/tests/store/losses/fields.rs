@@ -7,7 +7,7 @@ use proptest::{
     sample::select,
 };
 
-use super::{Link, digest, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, tend};
+use super::{Link, digest, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, settle_first, tend};
 use crate::support::{at_ms, sampled};
 
 /// Too long for a lapsed field to keep.
@@ -157,6 +157,17 @@ fn hash_whose_only_field_has_lapsed_waits_for_each_late_increment() {
     agree_on(&regions, 200, ":-2");
     [2_000, 4_000, 6_000].into_iter().for_each(|ms| settle(&[&regions[0], &regions[1]], ms));
     assert_eq!((regions[0].census().tombstones, regions[0].counters().refused_news), (0, 0));
+}
+
+#[test]
+fn increment_by_a_slow_clock_lapses_in_a_region_that_has_forgotten_the_field() {
+    let regions @ [us, eu] = &regions_with(&["HSET h other v", "HINCRBY h f 1", "HPEXPIRE h 100 FIELDS 1 f"]);
+    run(us, "HSET h other w", 2_000);
+    settle_first(us, eu, 2_000);
+    settle_first(us, eu, 3_000);
+    assert_eq!(run(eu, "HINCRBY h f 10", 50), [":11"]);
+    tend(eu, 3_010);
+    agree_on(regions, 3_020, ":-2");
 }
 
 #[test]
