@@ -109,12 +109,6 @@ impl Stripe {
         if collection.head.gone > before.gone {
             let is_behind = sender.told.is_none() && facts.is_behind(collection.head.gone.time);
             self.note_raised_floor(&arrival, collection.head.gone, is_behind);
-            // Finality: the first piece raises `gone`, and a third region sends a removed member before the slot ends.
-            // Only the traces show that the member was removed.
-            let told = sender.told.filter(|_| merged.is_copying);
-            if told.is_some_and(|told| self.knowledge.inherit_traces(at.slot, told, 0)) {
-                self.log_reset(at.slot);
-            }
         }
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         self.finish_merge(&arrival, open, &before, &mut merged)

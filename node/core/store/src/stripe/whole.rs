@@ -226,6 +226,16 @@ impl Stripe {
         entries.filter(|entry| !kept.contains(entry.key())).filter(is_changed).map(|entry| entry.key().into()).collect()
     }
 
+    /// Takes over the traces of members from a source whose scan of a slot goes on.
+    ///
+    /// Finality: a copy raises `gone`, and a third region sends a removed member before the scan ends. Only the traces
+    /// show that the member was removed.
+    pub(crate) fn take_member_traces(&mut self, slot: Slot, told: &Told) {
+        if told.traces.may_have_members() && self.knowledge.inherit_traces(slot, told, 0) {
+            self.log_reset(slot);
+        }
+    }
+
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {

@@ -201,7 +201,7 @@ impl Intake {
         if !self.deletes.is_empty() {
             self.apply_deletes_of(&mut stripe, items, now)?;
         }
-        let mut has_named_all = false;
+        let (mut has_named_all, mut traced) = (false, None);
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
@@ -223,12 +223,18 @@ impl Intake {
                 before.inspect(|(at, key, before)| stripe.report_arrival(*at, key, before, now.wall));
             } else {
                 self.take_of_slot(store, &mut stripe, item, now);
+                traced = if let FeedItem::SlotTraces { slot, .. } = item { Some(*slot) } else { traced };
                 has_named_all = match item {
                     FeedItem::SlotForgotten { .. } => true,
                     FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => false,
                     _ => has_named_all,
                 };
             }
+        }
+        if let Some(slot) = traced.filter(|_| !self.is_mirror())
+            && let Some(Some(told)) = self.scanning.get(&slot)
+        {
+            stripe.take_member_traces(slot, told);
         }
         if has_named_all {
             self.drop_forgotten(store, &mut stripe, first, now);

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use node_store::{Store, limits::PIECE_MEMBERS};
 
 use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle, settle_and_ask};
-use crate::support::{COLLIDING, at_ms, nodes::try_to_evict};
+use crate::support::{
+    COLLIDING, at_ms,
+    nodes::{transact, try_to_evict},
+};
 
 /// Returns three regions that all hold the set `{t}k`, with the members `a` and `b`.
 fn regions() -> [Store; 3] {
@@ -221,6 +224,27 @@ fn removed_members_that_a_third_region_sends_between_the_pieces_of_a_copy_do_not
         link.flow(9);
         let ms = settle_and_ask(&[us, eu, asia], 10);
         assert_eq!([us, eu, asia].map(|store| run(store, "SCARD {t}k", ms)), [[":1000"]; 3], "after {steps} steps");
+    }
+}
+
+#[test]
+fn removed_member_that_a_third_region_sends_while_another_key_delays_the_scan_is_never_served() {
+    let many = Vec::from_iter((0..1_000).map(|it| format!("member{it}"))).join(" ");
+    for (steps, large) in (1..6).flat_map(|steps| ["{t}a", "{t}b", "{t}c"].map(|large| (steps, large))) {
+        let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+        run(us, "SADD {t}k stays", 1);
+        settle(&[us, eu, asia], 2);
+        run(asia, "SADD {t}k removed", 5);
+        Link::new(asia, us, 6).flow(6);
+        transact(us, &["SREM {t}k removed", "SADD {t}k later", &format!("SADD {large} {many}")], 7);
+        forget_early(us, 8);
+        let mut link = Link::new(us, eu, 9);
+        (0..steps).for_each(|_| _ = link.step(at_ms(9), 1, || {}));
+        Link::new(asia, eu, 9).flow(9);
+        assert_ne!(members(eu, 9), ["later", "removed", "stays"], "after {steps} steps");
+        link.flow(9);
+        let ms = settle_and_ask(&[us, eu, asia], 10);
+        assert_eq!([us, eu, asia].map(|store| members(store, ms)), [["later", "stays"]; 3], "after {steps} steps");
     }
 }
 
