@@ -416,9 +416,15 @@ impl Cut<'_> {
         let is_doubted = || matches!(wanted, Wanted::News(_)) && stored.removed() <= CREATION_REMOVALS_MAX;
         let needs_copy =
             is_creation && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted());
-        // Agreement: a remainder runs empty, a replica forgets it, and a client fills it again without a creation. So the
-        // former creation is repeated.
-        let is_refilled = is_remainder && self.is_local && is_first && taken.live > 0 && taken.live == view.len();
+        // Agreement: a collection runs empty, a mirror forgets it, and it gets members again without a creation. Mere
+        // changes would not show the mirror that it has all of them. So the former creation is repeated.
+        let is_left_out = |member: Member<'_>| member.value.is_some() && !wanted.has_any(member);
+        let has_all_live = || match taken.next {
+            None => taken.live == view.len(),
+            Some(_) => !view.has_change(Time::ZERO, is_left_out),
+        };
+        let is_refilled =
+            self.is_mirrored && self.is_whole && is_first && !is_all && !view.is_empty() && has_all_live();
         if !is_all && (needs_copy || is_refilled && taken.next.is_some()) {
             (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
@@ -482,7 +488,8 @@ impl Cut<'_> {
         let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
         // A watermark may have passed a creation that never came, and this node serves the collection all the same. The
         // copy names that creation as arrived, or the consumer would hide it.
-        let born = if head.awaits_creation() { head.named } else { head.born };
+        let born =
+            if head.awaits_creation() || self.is_mirrored && head.born == Stamp::ZERO { head.named } else { head.born };
         let mut sent = Head {
             top: head.top,
             cleared: head.cleared,

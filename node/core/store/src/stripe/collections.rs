@@ -9,7 +9,7 @@ use std::mem;
 use clock::{Stamp, Time};
 use node_protocol::{database::Database, slot::Slot};
 
-use super::{Stripe, merged::Before, shelf::Account};
+use super::{Stripe, shelf::Account};
 use crate::{
     collection::{Collection, Edit, Expiries, Head, Shape, Sharing, Stored, View},
     eviction::access,
@@ -92,7 +92,6 @@ impl Stripe {
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
         let former = open.collection.head.expiry;
-        let unserved = (!is_served && open.found.is_some()).then(|| Before::of(&open.collection.head, true, false));
         let times = (stamp, now, self.settled_for(at.slot, shape));
         let sharing = self.sharing(key);
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
@@ -121,12 +120,9 @@ impl Stripe {
             edit.clear();
         }
         let has_written = edit.finish();
-        let may_mirrors_lack = match unserved {
-            Some(before) => self.may_be_forgotten(&open.collection, &before),
-            None => is_served && self.is_renewed(former, open.collection.head.expiry, now),
-        };
+        let is_renewed = is_served && self.is_renewed(former, open.collection.head.expiry, now);
         self.close_for_client(at, key, open, has_written.then_some(stamp), now)?;
-        if has_written && may_mirrors_lack {
+        if has_written && is_renewed {
             self.log_regained(at, stamp);
         }
         Ok(result)

@@ -15,7 +15,6 @@ use crate::{
 /// A collection before a merge.
 pub(super) struct Before {
     pub(super) gone: Stamp,
-    born: Stamp,
     dropped: Time,
     greatest: Stamp,
     expiry: Option<Expiry>,
@@ -30,7 +29,6 @@ impl Before {
         let was_lacking = has_entry && head.is_lacking();
         Self {
             gone: head.gone,
-            born: head.born,
             dropped: head.dropped,
             greatest: head.greatest(),
             expiry: head.expiry,
@@ -65,7 +63,7 @@ impl Stripe {
             let head = &collection.head;
             merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
-        merged.is_regained_at_once |= self.may_mirrors_lack(collection, before, merged, now);
+        merged.is_regained_at_once |= self.may_mirrors_lack(&collection.head, before, now);
         if self.knowledge.may_stamp(at.slot) {
             self.correct_others(arrival, collection, before, merged);
         }
@@ -114,30 +112,10 @@ impl Stripe {
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
-    /// Returns whether the mirrors of this node may have dropped a collection that is served here now. They cannot
-    /// ask for it.
-    pub(super) fn may_mirrors_lack(
-        &self,
-        collection: &Collection,
-        before: &Before,
-        merged: &Merged,
-        now: Time,
-    ) -> bool {
-        let head = &collection.head;
-        let is_revived =
-            || !merged.stamps.is_empty() && (head.dropped > Time::ZERO || self.may_be_forgotten(collection, before));
-        before.was_lacking && !head.is_lacking()
-            || if before.was_value { self.is_renewed(before.expiry, head.expiry, now) } else { is_revived() }
-    }
-
-    /// Returns whether a mirror may have forgotten a collection that readers did not see `before` a change. Each node
-    /// does so in its own time, and mere changes cannot show that they are all.
-    pub(super) fn may_be_forgotten(&self, collection: &Collection, before: &Before) -> bool {
-        let is_scarce = || 2 * self.settings.tombstone_bytes() > self.settings.tombstone_bytes_max();
-        before.born > collection.head.cleared
-            && before.born == collection.head.born
-            && (before.greatest.time <= self.settings.frontier()
-                || is_scarce() && !collection.is_large() && !collection.members.view().is_empty())
+    /// Returns whether the mirrors of this node may have dropped members of a collection that is served here now. They
+    /// cannot ask for them.
+    pub(super) fn may_mirrors_lack(&self, head: &Head, before: &Before, now: Time) -> bool {
+        before.was_lacking && !head.is_lacking() || before.was_value && self.is_renewed(before.expiry, head.expiry, now)
     }
 
     /// Stamps what other regions have to get for agreement, although no client has written it.

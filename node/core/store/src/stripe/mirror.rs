@@ -82,7 +82,7 @@ impl Stripe {
         if open.collection.head.gone > before.gone {
             self.note_mirrored_floor(&arrival, open.collection.head.gone);
         }
-        merged.is_regained_at_once |= self.may_mirrors_lack(&open.collection, &before, &merged, now);
+        merged.is_regained_at_once |= self.may_mirrors_lack(&open.collection.head, &before, now);
         self.store_merged(&arrival, open, &before, &mut merged)
     }
 

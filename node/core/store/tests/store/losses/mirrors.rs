@@ -3,7 +3,7 @@
 use node_protocol::slot::SlotSet;
 use node_store::{EvictionPolicy, Feed, Intake, Scope, Store};
 
-use super::{Link, evict, members, node, replica_among, run, settle, tend};
+use super::{Link, evict, forget_early, members, node, replica_among, run, settle, tend};
 use crate::support::{
     at_ms,
     nodes::{fill, read},
@@ -330,4 +330,25 @@ fn replica_forgets_no_write_of_a_region_that_only_its_primary_has_added() {
     Link::new(primary, replica, 10_003).flow(10_003);
     tend(replica, 10_004);
     assert_eq!([primary, replica].map(|store| store.census().tombstones), [1, 1], "both keep the marker");
+}
+
+#[test]
+fn replica_that_has_forgotten_an_empty_set_early_gets_the_members_of_another_region() {
+    let all = |prefix: &str, count: usize| Vec::from_iter((0..count).map(|it| format!("{prefix}{it}"))).join(" ");
+    for (removed, added) in [(1, 1), (1_000, 1), (1, 1_000), (1_000, 1_000)] {
+        let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+        let replica = replica_among(&us, 2);
+        let mut link = Link::new(&us, &replica, 1);
+        run(&us, &format!("SADD {{t}}k {}", all("old", removed)), 1);
+        run(&us, "SET {t}evicted v", 1);
+        settle(&[&us, &eu], 2);
+        evict(&us, "{t}evicted", 4);
+        run(&us, &format!("SREM {{t}}k {}", all("old", removed)), 5);
+        link.flow(6);
+        forget_early(&replica, 7);
+        run(&eu, &format!("SADD {{t}}k {}", all("new", added)), 8);
+        Link::new(&eu, &us, 9).flow(9);
+        link.flow(10);
+        assert_eq!(run(&replica, "SCARD {t}k", 11), [format!(":{added}")], "{removed} removed");
+    }
 }
