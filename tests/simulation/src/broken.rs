@@ -58,6 +58,8 @@ pub enum Broken {
     LoadsNoSnapshot,
     /// A node of a cluster takes any snapshot for that of its clean stop.
     TrustsOldSnapshots,
+    /// A new primary goes on waiting for a copy of its slots, and so writes no snapshot.
+    PrimaryAwaitsCopy,
     /// New expiries do not reach other regions.
     LosesExpiries,
     /// A primary forgets stamps at once, and does not count that as early.

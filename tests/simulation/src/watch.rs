@@ -2,9 +2,8 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use clock::{Stamp, Time};
 use node_protocol::{database::Database, slot::Slot};
-use node_store::{FeedItem, State, Store};
+use node_store::{FeedItem, Store};
 
 use crate::names::tag;
 
@@ -14,14 +13,9 @@ pub(crate) struct Watch {
     name: Vec<u8>,
     /// What each node held at the last look.
     held: RefCell<BTreeMap<String, String>>,
-    /// For each store, what is cheap to compare of the key, unless something has arrived since the last look.
-    signs: RefCell<Vec<Sign>>,
     /// Lines for the trace.
     pub(crate) lines: RefCell<Vec<String>>,
 }
-
-/// The stamp of the value, whether the entry has a collection, the floor, and the memory of the stripe.
-type Sign = Option<(Option<Stamp>, Option<bool>, Stamp, usize)>;
 
 impl Watch {
     /// Watches a key as a violation names it, such as `shared{3} in database 1`.
@@ -30,7 +24,7 @@ impl Watch {
         let (number, rest) = rest.split_once('}')?;
         let database = Database::parse(rest.strip_prefix(" in database ").unwrap_or("0").as_bytes())?;
         let name = database.stored(format!("{name}{{{}}}", tag(number.parse().ok()?)).as_bytes());
-        Some(Self { name, held: RefCell::default(), signs: RefCell::default(), lines: RefCell::default() })
+        Some(Self { name, held: RefCell::default(), lines: RefCell::default() })
     }
 
     /// Notes the items that concern the key or its whole slot.
@@ -43,9 +37,6 @@ impl Watch {
             FeedItem::Flush { .. } => true,
             other => other.slot() == Some(Slot::of(&self.name)),
         };
-        if change.iter().any(|item| concerns(&item)) {
-            self.signs.borrow_mut().clear();
-        }
         let items = (1..).zip(change).filter(|(_, item)| concerns(item));
         let line = |(nth, item)| format!("watch: {node} gets {item:?}, item {nth} of {}", change.len());
         self.lines.borrow_mut().extend(items.map(line));
@@ -56,31 +47,13 @@ impl Watch {
         self.lines.borrow_mut().extend(change.iter().map(|item| format!("watch: {node} doubts in {item:?}")));
     }
 
-    /// Notes what a node holds of the key, if that has changed. Each store has its own `index`.
-    pub(crate) fn look(&self, index: usize, node: impl FnOnce() -> String, store: &Store) {
+    /// Notes what a node holds of the key, if that has changed.
+    pub(crate) fn look(&self, node: &str, store: &Store) {
         let at = store.address(&self.name);
-        let mut stripe = store.lock(store.stripe_of(at.slot));
-        let value = stripe.probe(at, &self.name, Time::ZERO).map(|value| (value.stamp, value.expiry, value.shape));
-        let sign =
-            (value.map(|it| it.0), stripe.holds_collection(at, &self.name), stripe.floor(at.slot), stripe.used_bytes());
-        let mut signs = self.signs.borrow_mut();
-        let length = signs.len().max(index + 1);
-        signs.resize(length, None);
-        if signs[index].replace(sign) == Some(sign) {
-            return;
-        }
-        let node = node();
-        let members =
-            value.and_then(|(.., shape)| Some(stripe.view(at, &self.name, shape?, false, Time::ZERO).ok()??.len()));
-        let members = stripe.describe_collection(at, &self.name).map(|head| format!("{members:?} {head}"));
-        let record = stripe.record(at, &self.name).filter(|record| !matches!(record.state, State::Value { .. }));
-        let held = format!(
-            "{value:?} {} {:?} as {}",
-            members.unwrap_or_default(),
-            record.map(|record| (record.state, record.stamp)),
-            store.origin()
-        );
-        if self.held.borrow_mut().insert(node.clone(), held.clone()).is_some_and(|former| former != held) {
+        let stripe = store.lock(store.stripe_of(at.slot));
+        let entry = stripe.describe(at, &self.name);
+        let held = format!("{} as {}", entry.as_deref().unwrap_or("nothing"), store.origin());
+        if self.held.borrow_mut().insert(node.to_owned(), held.clone()).is_some_and(|former| former != held) {
             let (floor, seen) = (stripe.floor(at.slot), stripe.seen().of(at.slot));
             self.lines.borrow_mut().push(format!("watch: {node} holds {held}, floor {floor:?}, {seen:?}"));
         }

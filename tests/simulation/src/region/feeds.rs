@@ -15,6 +15,7 @@ use rand::RngExt;
 
 use super::{
     Process, Region, What,
+    mirrors::Served,
     raft::ProcessId,
     sections::{Section, Sections},
 };
@@ -26,6 +27,8 @@ const SILENCE: Duration = Duration::from_millis(400);
 const PUMP_EVERY_MS: u64 = 30;
 /// The pause between two searches for records of ended origins.
 const ORPHANS_EVERY: Duration = Duration::from_secs(1);
+/// One of this many batches lets a replica compare itself with its primary.
+const COMPARED_EVERY: u64 = 4;
 /// The size of a small batch in bytes, approximately.
 const BATCH_BYTES: usize = 400;
 
@@ -53,8 +56,8 @@ pub(crate) enum Frame {
     Want { whole: bool, seen: SeenTable, consumer: Origin },
     /// To the source: the sink does not expect this feed.
     Refused,
-    /// To the sink: a batch of records.
-    Batch { sections: Vec<Section>, parcels: Vec<Parcel>, saw: Seen, settled: Option<Settled> },
+    /// To the sink: a batch of records, and perhaps what a replica has to serve after it.
+    Batch { sections: Vec<Section>, parcels: Vec<Parcel>, saw: Seen, settled: Option<Settled>, served: Option<Served> },
     /// To the source: the sink has applied a batch.
     Applied(Option<Settled>),
 }
@@ -109,6 +112,9 @@ impl Region {
     pub(super) fn lead(&mut self, index: usize, incarnation: ShardIncarnation, start: Time) {
         let process = &mut self.processes[index];
         incarnation.lead(&process.store, start, host!(process));
+        if self.broken == Some(Broken::PrimaryAwaitsCopy) {
+            process.progress.record_returned(&SlotSet::all());
+        }
         process.speaks = Some(incarnation);
         self.make.pressure.filter(|_| !self.has_room).inspect(|it| it.limit(&process.store, true));
         note!(self, "{index} is a primary as {}, above {start:?}", incarnation.origin);
@@ -182,8 +188,9 @@ impl Region {
         let is_offered = offered.is_some_and(|offered| sequencer.transfers().has_given(offered));
         let stalls =
             self.broken == Some(Broken::TakesParts) && is_offered && matches!(target.purpose, Purpose::Move(_));
+        let is_compared = target.purpose == Purpose::Follow && self.connections.is_multiple_of(COMPARED_EVERY);
         let (target, mut parcels) = (target.node, Vec::new());
-        let frame = source.feed.as_mut().filter(|_| !stalls).map(|feed| {
+        let mut frame = source.feed.as_mut().filter(|_| !stalls).map(|feed| {
             if self.now >= source.orphans + ORPHANS_EVERY {
                 source.orphans = self.now;
                 feed.queue_orphans(store);
@@ -194,8 +201,11 @@ impl Region {
             feed.set_sections(writer.clone().map(|writer| writer as _));
             let (_, settled) = source.outflow.fill(feed, store, clock.at(self.now), room, is_between, emit);
             let sections = writer.map_or_else(Vec::new, |writer| writer.take());
-            Frame::Batch { sections, parcels, saw: source.outflow.report(store), settled }
+            Frame::Batch { sections, parcels, saw: source.outflow.report(store), settled, served: None }
         });
+        if is_compared && let Some(Frame::Batch { settled: Some(_), served, .. }) = &mut frame {
+            *served = Some(Served::by(&self.processes[index], self.now));
+        }
         self.send_and_pump(index, target, connection, frame);
     }
 
@@ -218,8 +228,12 @@ impl Region {
                     source.heard = self.now.saturating_sub(SILENCE);
                 }
             }
-            Frame::Batch { sections, parcels, saw, settled } => {
-                self.apply(pid, connection, (&sections, &parcels), &saw, settled)
+            Frame::Batch { sections, parcels, saw, settled, served } => {
+                self.apply(pid, connection, (&sections, &parcels), &saw, settled);
+                let process = &self.processes[index];
+                if let Some(served) = served.filter(|_| process.sinks.contains_key(&connection)) {
+                    self.difference = self.difference.take().or(served.compare(process, self.evicts(), self.now).err());
+                }
             }
             Frame::Applied(settled) => self.applied(index, connection, settled),
         }

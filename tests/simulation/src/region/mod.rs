@@ -33,6 +33,7 @@ mod feeds;
 mod leaving;
 mod load;
 mod members;
+mod mirrors;
 mod misrule;
 mod orders;
 mod primaries;
@@ -153,6 +154,8 @@ pub struct Region {
     bystanders: usize,
     /// Nodes that have answered a client, with the slot, until the world has checked them.
     pub(crate) answered_by: Vec<(usize, Slot)>,
+    /// The first difference between a replica and its primary, until the world has taken it.
+    pub(crate) difference: Option<String>,
     /// Whether the other regions were told to remove this one.
     pub(crate) is_removed: bool,
     /// Whether its limit of memory was lifted.
@@ -294,6 +297,7 @@ impl Region {
             bystanders: 0,
             written: Vec::new(),
             answered_by: Vec::new(),
+            difference: None,
             is_removed: false,
             has_room: false,
             injuries: Vec::new(),

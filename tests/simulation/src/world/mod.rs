@@ -484,7 +484,7 @@ impl World {
     fn watch(&mut self) {
         let Some(watch) = &self.journal.watch else { return };
         let processes = self.regions.iter().flat_map(|region| &region.processes);
-        processes.enumerate().for_each(|(index, process)| watch.look(index, || process.label(), &process.store));
+        processes.for_each(|process| watch.look(&process.label(), &process.store));
         watch.lines.take().into_iter().for_each(|line| self.note(|| line));
     }
 
@@ -497,7 +497,9 @@ impl World {
         let noted = self.note_written(index, written);
         let answered = std::mem::take(&mut self.regions[index].answered_by);
         let checked = answered.into_iter().try_for_each(|(node, slot)| self.check_answered(index, node, slot));
-        self.wrong = self.wrong.take().or(noted.and(checked).err());
+        let difference = self.regions[index].difference.take();
+        let compared = self.asks("replicas", || difference.map_or(Ok(()), Err));
+        self.wrong = self.wrong.take().or(noted.and(checked).and(compared).err());
         self.wake_for_news(index);
         self.pass_replies(index);
     }

@@ -384,6 +384,7 @@ shows! {
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 120,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
+    saves_detects_a_primary_that_awaits_a_copy: PrimaryAwaitsCopy to "saves" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 3,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
     sums_detects_lost_pieces: LosesRecords to "sums" false 15,

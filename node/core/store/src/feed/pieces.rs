@@ -95,8 +95,7 @@ impl Jobs {
 
 impl Epoch {
     fn of(stripe: &Stripe, slot: Slot, head: &Head) -> Self {
-        let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.knowledge.has_seen(slot, named));
-        Self { born: head.born, gone: head.gone, dropped: head.dropped, is_whole }
+        Self { born: head.born, gone: head.gone, dropped: head.dropped, is_whole: stripe.is_complete(slot, head) }
     }
 }
 

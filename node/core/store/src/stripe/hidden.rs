@@ -5,12 +5,18 @@ use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
-    collection::{Stored, Unsent},
+    collection::{Head, Stored, Unsent},
     memory::{Entry, Handle, Item},
     records::{Address, Kind},
 };
 
 impl Stripe {
+    /// Returns whether a collection lacks nothing, and its creation has arrived or counts as seen.
+    #[inline]
+    pub(crate) fn is_complete(&self, slot: Slot, head: &Head) -> bool {
+        !head.is_lacking() && head.has_begun(|named| self.knowledge.has_seen(slot, named))
+    }
+
     /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
     /// send one.
     pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
@@ -78,7 +84,7 @@ impl Stripe {
     pub(super) fn reveal(&mut self, at: Address, key: &[u8]) -> Option<Handle> {
         let handle = self.find(at, key)?;
         let head = self.stored(Entry::at(&self.heap, handle))?.head();
-        if head.is_lacking() || !head.has_begun(|named| self.knowledge.has_seen(at.slot, named)) {
+        if !self.is_complete(at.slot, &head) {
             return None;
         }
         self.as_no_client(|stripe| _ = stripe.stop_hiding(at.slot, handle));
@@ -93,8 +99,7 @@ impl Stripe {
             return false;
         };
         let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
-        let is_due =
-            end.is_some() || !head.is_lacking() && head.has_begun(|named| self.knowledge.has_seen(slot, named));
+        let is_due = end.is_some() || self.is_complete(slot, &head);
         if is_due {
             let key = held.key().to_vec();
             let at = self.address(slot, &key);

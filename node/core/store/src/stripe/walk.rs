@@ -103,30 +103,36 @@ impl Stripe {
             let held = Entry::at(&self.heap, handle);
             let is_shared =
                 !held.is_fill() && !self.is_flushed(slot, held) && self.prefixes.rule(held.key()).is_everywhere();
-            (!is_shared || visit(&self.comparable(held, now, &mut Vec::new()))) && *budget > 0
+            (!is_shared || visit(&self.comparable(slot, held, now, &mut Vec::new()))) && *budget > 0
         });
         stopped.map(ScanPosition)
     }
 
-    /// Returns a record that is the same in regions that agree. The value of a collection is its shape and digest.
-    fn comparable<'e>(&'e self, entry: Entry<'e>, now: Time, buffer: &'e mut Vec<u8>) -> Record<'e> {
+    /// Returns a record with the same state in regions that agree. The value of a collection is its shape and digest.
+    fn comparable<'e>(&'e self, slot: Slot, entry: Entry<'e>, now: Time, buffer: &'e mut Vec<u8>) -> Record<'e> {
         let Some(stored) = self.stored(entry) else { return entry.plain(buffer).as_of_newest() };
-        if let Some(string) = self.as_string(entry) {
-            return string;
-        }
-        let view = stored.view_at(now);
-        buffer.extend([stored.shape() as u8].into_iter().chain(view.digest().to_le_bytes()));
-        let state = match entry.record().state {
-            State::Value { expiry, .. } if !view.is_empty() => State::Value { bytes: buffer, expiry },
+        let (head, view, key) = (stored.head(), stored.view_at(now), entry.key());
+        // A hidden collection counts if the next read would reveal it.
+        if view.is_empty() || entry.kind() != Kind::Value && !self.is_complete(slot, &head) {
             // Unlike a delete, the removal of the last member ends nothing else.
-            _ => State::Evicted,
+            return Record { key, stamp: head.top, state: State::Evicted };
+        }
+        let (stamp, bytes) = match self.string_in(entry) {
+            Some(string) => (head.top.max(head.extended), string),
+            None => {
+                buffer.extend([stored.shape() as u8].into_iter().chain(view.digest().to_le_bytes()));
+                (head.top, &buffer[..])
+            }
         };
-        Record { key: entry.key(), stamp: stored.head().top, state }
+        Record { key, stamp, state: State::Value { bytes, expiry: head.expiry } }
     }
 
-    /// Describes all that is known of a key's collection beside its members, for a trace.
-    pub fn describe_collection(&self, at: Address, key: &[u8]) -> Option<String> {
-        Some(format!("{:?}", self.stored(Entry::at(&self.heap, self.find(at, key)?))?.head()))
+    /// Describes the entry of a key without its value or members, for a trace. Unlike a read, this changes nothing.
+    pub fn describe(&self, at: Address, key: &[u8]) -> Option<String> {
+        let held = Entry::at(&self.heap, self.find(at, key)?);
+        let members = |it: Stored<'_>| format!("{:?} of {} {:?}", it.shape(), it.view().len(), it.head());
+        let rest = self.stored(held).map_or_else(|| format!("{:?}", held.expiry()), members);
+        Some(format!("{:?} {:?} {rest}", held.kind(), held.stamp()))
     }
 
     /// Returns the first position of a slot.

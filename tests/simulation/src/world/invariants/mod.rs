@@ -15,7 +15,8 @@
 //! | [`bounds`] | everything has a bound |
 //! | [`frontier`] | only current regions hold the frontier back |
 //! | [`greatest`] | at rest every region has the greatest stamp |
-//! | [`replicas`] | at rest every replica has the same data as its primary |
+//! | [`replicas`] | every replica has the same data as its primary |
+//! | [`saves`] | at rest every node can write a snapshot |
 
 mod bounds;
 mod complete;
@@ -24,6 +25,7 @@ mod greatest;
 mod lag;
 mod primaries;
 mod replicas;
+mod saves;
 mod seen;
 mod stamps;
 mod succession;
@@ -86,7 +88,8 @@ impl World {
     pub(super) fn check_at_rest(&self, keys: &Keys) -> Result<(), String> {
         self.asks("frontier", || self.check_frontier())?;
         self.asks("greatest", || self.check_greatest())?;
-        self.asks("replicas", || self.check_replicas(keys))
+        self.asks("replicas", || self.check_replicas(keys))?;
+        self.asks("saves", || self.check_saves())
     }
 
     /// Runs the check of an invariant or oracle, unless the options select another one.

@@ -1,4 +1,6 @@
-//! At rest every replica has the same data as its primary. In a region that evicts, either may lack a whole key.
+//! At rest every replica has the same data as its primary. In a region that evicts, it may lack a whole key.
+//!
+//! Until then, each region compares its replicas after the batches that they apply: see `region/mirrors.rs`.
 
 use node_protocol::slot::Slot;
 use scenario::history::Kind;
