@@ -6,6 +6,7 @@
 //! ```
 //! The kind is one of [`WorldOptions::KINDS`]. With a suffix such as `-x4`, clients take four times as many steps.
 //! With `-newcomer` before that, a region joins or returns in most worlds.
+//! With `-abrupt` before that, clients stop when the faults end.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};

@@ -116,6 +116,8 @@ pub enum Broken {
     SkipsAdditions,
 
     // The leader, its reports and leases.
+    /// The voters elect their first leader, and no other.
+    ElectionHangs,
     /// The leader waits only for a tenth of a lease before it replaces a primary.
     NoWaitForLease,
     /// A lease counts from when the reply arrived.

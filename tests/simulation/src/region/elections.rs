@@ -14,6 +14,7 @@ use super::{
     Event, Region, What,
     voters::{Condition, TICK, Voters},
 };
+use crate::Broken;
 
 /// How long a write takes at most on the disks of a region, in milliseconds.
 const PACES_MS: [u64; 4] = [1, 5, 50, 300];
@@ -57,7 +58,9 @@ impl Region {
         self.after(TICK, Event::Vote);
         self.tell_voters();
         let Some(elections) = &mut self.elections else { return };
-        elections.voters.tick();
+        if self.broken != Some(Broken::ElectionHangs) || !elections.vote.is_committed {
+            elections.voters.tick();
+        }
         let winner = elections.voters.leader().filter(|(_, vote)| *vote > elections.vote);
         if let Some((voter, vote)) = winner
             && let Some(&index) = elections.processes.get(voter)

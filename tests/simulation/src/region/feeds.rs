@@ -27,7 +27,7 @@ const SILENCE: Duration = Duration::from_millis(400);
 const PUMP_EVERY_MS: u64 = 30;
 /// The pause between two searches for records of ended origins.
 const ORPHANS_EVERY: Duration = Duration::from_secs(1);
-/// One of this many batches lets a replica compare itself with its primary.
+/// One of this many batches lets a mirror compare itself with its original.
 const COMPARED_EVERY: u64 = 4;
 /// The size of a small batch in bytes, approximately.
 const BATCH_BYTES: usize = 400;
@@ -56,7 +56,7 @@ pub(crate) enum Frame {
     Want { whole: bool, seen: SeenTable, consumer: Origin },
     /// To the source: the sink does not expect this feed.
     Refused,
-    /// To the sink: a batch of records, and perhaps what a replica has to serve after it.
+    /// To the sink: a batch of records, and perhaps what a mirror has to serve after it.
     Batch { sections: Vec<Section>, parcels: Vec<Parcel>, saw: Seen, settled: Option<Settled>, served: Option<Served> },
     /// To the source: the sink has applied a batch.
     Applied(Option<Settled>),
@@ -188,7 +188,7 @@ impl Region {
         let is_offered = offered.is_some_and(|offered| sequencer.transfers().has_given(offered));
         let stalls =
             self.broken == Some(Broken::TakesParts) && is_offered && matches!(target.purpose, Purpose::Move(_));
-        let is_compared = target.purpose == Purpose::Follow && self.connections.is_multiple_of(COMPARED_EVERY);
+        let compared = self.connections.is_multiple_of(COMPARED_EVERY).then(|| target.purpose.clone());
         let (target, mut parcels) = (target.node, Vec::new());
         let mut frame = source.feed.as_mut().filter(|_| !stalls).map(|feed| {
             if self.now >= source.orphans + ORPHANS_EVERY {
@@ -203,8 +203,10 @@ impl Region {
             let sections = writer.map_or_else(Vec::new, |writer| writer.take());
             Frame::Batch { sections, parcels, saw: source.outflow.report(store), settled, served: None }
         });
-        if is_compared && let Some(Frame::Batch { settled: Some(_), served, .. }) = &mut frame {
-            *served = Some(Served::by(&self.processes[index], self.now));
+        if let Some(purpose) = compared
+            && let Some(Frame::Batch { settled: Some(_), served, .. }) = &mut frame
+        {
+            *served = Served::by(&self.processes[index], &purpose, self.now);
         }
         self.send_and_pump(index, target, connection, frame);
     }

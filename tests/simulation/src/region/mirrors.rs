@@ -1,11 +1,12 @@
-//! Compares a replica with its primary while clients write.
+//! Compares a replica, or the target of a slot move, with its original while clients write.
 //!
-//! Some batches that drain a feed carry what the primary [serves](Served) at that moment. The replica has to serve the
+//! Some batches that drain a feed carry what the original [serves](Served) at that moment. The mirror has to serve the
 //! same once it has applied the batch. A check at rest would miss each difference that a later write has covered.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use clock::{Incarnation, Stamp, Time};
+use clock::{Stamp, Time};
+use node_cluster::Purpose;
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::{Digest, Kind, Record, ScanPosition, Store};
 
@@ -15,11 +16,10 @@ use crate::names::{SLOTS, slot};
 /// Values that expire so soon are left out, since each node expires them by its own clock.
 const AHEAD: Duration = Duration::from_secs(1);
 
-/// The digest of each key with a value. It is that of the empty set if the key is not compared: it expires soon, or the
-/// primary is fetching a value that has expired only there.
+/// The digest of each key that counts. That of the empty set stands for a key that is not compared.
 type Digests = BTreeMap<Vec<u8>, Digest>;
 
-/// What a primary serves of the slots of its shard.
+/// What a primary serves of the slots of a feed.
 pub(crate) struct Served {
     slots: SlotSet,
     at: Time,
@@ -27,28 +27,36 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    pub(super) fn by(primary: &Process, now: Duration) -> Self {
-        let mut slots = primary.slots_of_shard();
-        primary.store.owned().inspect(|owned| slots = slots.intersection(owned));
-        let at = primary.clock.at(now).wall.after(AHEAD);
-        Self { keys: digests(&primary.store, &slots, at), slots, at }
+    /// Returns `None` for a feed that goes to no mirror.
+    pub(super) fn by(primary: &Process, purpose: &Purpose, now: Duration) -> Option<Self> {
+        let fed = match purpose {
+            Purpose::Follow => primary.slots_of_shard(),
+            Purpose::Move(moving) => moving.slots.clone(),
+            Purpose::Return => return None,
+        };
+        let (slots, at) = (fed.intersection(&*primary.store.owned()?), primary.clock.at(now).wall.after(AHEAD));
+        Some(Self { keys: digests(&primary.store, &slots, at, true), slots, at })
     }
 
-    /// Compares a replica that has just applied the batch. One that `evicts` by itself may lack whole keys.
-    pub(super) fn compare(&self, replica: &Process, evicts: bool, now: Duration) -> Result<(), String> {
-        if replica.clock.at(now).wall >= self.at {
+    /// Compares a mirror that has just applied the batch. One that `evicts` by itself may lack whole keys.
+    pub(super) fn compare(&self, mirror: &Process, evicts: bool, now: Duration) -> Result<(), String> {
+        if mirror.clock.at(now).wall >= self.at {
             return Ok(());
         }
-        let slots = self.slots.intersection(&replica.slots_of_shard());
-        let held = digests(&replica.store, &slots, self.at);
+        let mut slots = self.slots.clone();
+        match mirror.store.owned().filter(|_| mirror.speaks.is_some()) {
+            Some(taken) => slots.subtract(&taken),
+            None => slots = slots.intersection(&mirror.slots_of_shard()),
+        }
+        let held = digests(&mirror.store, &slots, self.at, false);
         for key in self.keys.keys().filter(|key| !evicts && slots.contains(Slot::of(key))).chain(held.keys()) {
             let what = match [self.keys.get(key), held.get(key)] {
                 both if both[0] == both[1] || both.contains(&Some(&Digest::default())) => continue,
-                [Some(_), Some(_)] => "differs from its primary in",
+                [Some(_), Some(_)] => "differs from its original in",
                 [_, None] => "lacks",
-                [None, _] => "serves, unlike its primary,",
+                [None, _] => "serves, unlike its original,",
             };
-            return Err(format!("{} {what} {} at {now:?}", replica.label(), key.escape_ascii()));
+            return Err(format!("{} {what} {} at {now:?}", mirror.label(), key.escape_ascii()));
         }
         Ok(())
     }
@@ -61,15 +69,17 @@ impl Process {
     }
 }
 
-fn digests(store: &Store, slots: &SlotSet, at: Time) -> Digests {
-    let (mut keys, is_primary) = (BTreeMap::new(), store.origin().incarnation() != Incarnation::UNBORN);
+/// Returns the digests of the keys with a value. One that expires before `at` is not compared. Nor is a key that the
+/// original is fetching: its value may have expired only there.
+fn digests(store: &Store, slots: &SlotSet, at: Time, is_original: bool) -> Digests {
+    let mut keys = Digests::new();
     for slot in (0..SLOTS).map(slot).filter(|slot| slots.contains(*slot)) {
         let stripe = store.lock(store.stripe_of(slot));
         stripe.walk_records(slot, ScanPosition::default(), at, &mut { usize::MAX }, |record| {
-            // Each node folds patches in its own time, which changes the stamp.
-            let digest = Digest::of(&Record { stamp: Stamp::ZERO, ..*record }, at.unix_ms());
-            let counts = record.state.kind() == Kind::Value || is_primary && stripe.is_asking(slot, record.key);
-            keys.extend(counts.then(|| (record.key.to_vec(), digest)));
+            if record.state.kind() == Kind::Value || is_original && stripe.is_asking(slot, record.key) {
+                // Each node folds patches in its own time, which changes the stamp.
+                keys.insert(record.key.to_vec(), Digest::of(&Record { stamp: Stamp::ZERO, ..*record }, at.unix_ms()));
+            }
             true
         });
     }

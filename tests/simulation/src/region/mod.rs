@@ -154,7 +154,7 @@ pub struct Region {
     bystanders: usize,
     /// Nodes that have answered a client, with the slot, until the world has checked them.
     pub(crate) answered_by: Vec<(usize, Slot)>,
-    /// The first difference between a replica and its primary, until the world has taken it.
+    /// The first difference between a mirror and its original, until the world has taken it.
     pub(crate) difference: Option<String>,
     /// Whether the other regions were told to remove this one.
     pub(crate) is_removed: bool,

@@ -371,6 +371,9 @@ impl World {
         self.rest()?;
         self.set_to_work()?;
         self.pass((self.options.time * self.options.pace()).saturating_sub(HEAD_START))?;
+        if self.options.is_abrupt {
+            self.end_load();
+        }
         self.mend_all();
         self.make_room();
         self.outlast_cut()?;
@@ -584,7 +587,7 @@ impl World {
             if self.now > until && self.now > until + self.copy_time() {
                 let regions: String = self.regions.iter().map(Region::describe).collect();
                 return Err(format!(
-                    "after {REST:?} not all regions are ready and linked: {regions}\n{}",
+                    "ready: after {REST:?} not all regions are ready and linked: {regions}\n{}",
                     self.describe_links()
                 ));
             }

@@ -55,6 +55,8 @@ pub struct WorldOptions {
     pub has_dying_region: bool,
     /// Whether the last region joins late or returns, wherever the seed would decide that.
     pub has_newcomer: bool,
+    /// Whether clients stop when the faults end. No later write then covers a difference between regions.
+    pub is_abrupt: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -97,12 +99,19 @@ impl WorldOptions {
     ];
 
     /// Returns the options of one of the [kinds](Self::KINDS). A suffix such as `-x4` sets the crowding. Before that,
-    /// `-newcomer` makes a region [join or return](Self::has_newcomer).
+    /// `-newcomer` makes a region [join or return](Self::has_newcomer). Before that, `-abrupt`
+    /// [stops the clients early](Self::is_abrupt).
     pub fn of_kind(kind: &str, seed: u64) -> Option<Self> {
         let (kind, crowding) = kind.split_once("-x").unwrap_or((kind, "1"));
         let (kind, has_newcomer) = kind.strip_suffix("-newcomer").map_or((kind, false), |kind| (kind, true));
+        let (kind, is_abrupt) = kind.strip_suffix("-abrupt").map_or((kind, false), |kind| (kind, true));
         let (_, options) = Self::KINDS.into_iter().find(|(name, _)| *name == kind)?;
-        Some(Self { crowding: crowding.parse::<NonZeroU8>().ok()?.get().into(), has_newcomer, ..options(seed) })
+        Some(Self {
+            crowding: crowding.parse::<NonZeroU8>().ok()?.get().into(),
+            has_newcomer,
+            is_abrupt,
+            ..options(seed)
+        })
     }
 
     /// Returns the options of a short world with this seed.
@@ -129,6 +138,7 @@ impl WorldOptions {
             has_older_peer: false,
             has_dying_region: false,
             has_newcomer: false,
+            is_abrupt: false,
             time,
             pace: None,
             crowding: 1,

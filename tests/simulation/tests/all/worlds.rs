@@ -145,6 +145,11 @@ fn regions_keep_their_promises_with_elections() {
 }
 
 #[test]
+fn ready_detects_an_election_that_hangs() {
+    shows(Broken::ElectionHangs, "ready", WorldOptions::with_elections, 1);
+}
+
+#[test]
 fn regions_keep_their_promises_under_pressure() {
     for options in Seeds::choose(ONCE_FAILED_PRESSED, SEEDS_PRESSED).all().map(WorldOptions::with_pressure) {
         World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
