@@ -148,7 +148,7 @@ impl Meeting<'_> {
         let Self { member, terms: Terms { before, .. }, facts, .. } = *self;
         let (mut is_removed, mut unknown) = (false, Vec::new());
         // A write stays: a field lapses here, and its extension arrives later. The extension is news, so the field is
-        // judged by its stamp. Finality: if it has lapsed again, a removal here would take its expiry from later terms.
+        // judged by its stamp. That also holds if it has lapsed again, since a further extension may follow.
         let extension = self.sent.expiry_stamp().filter(|stamp| !facts.has_seen(*stamp));
         for &term in doubtful {
             let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);

@@ -274,7 +274,11 @@ impl<'a> Tally<'a> {
     }
 
     /// Takes a removal that is known to have ended a term with this stamp.
+    ///
+    /// Finality: a removal voids the expiry, so it also ends the later terms that have lapsed. They would come back.
     pub(super) fn remove_until(&mut self, stamp: Stamp) {
+        let lapse = self.lapse().filter(|_| self.ending.is_some_and(|ending| ending.life <= stamp));
+        let stamp = self.terms().filter(|term| Some(*term) <= lapse).fold(stamp, Stamp::max);
         self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
     }
 

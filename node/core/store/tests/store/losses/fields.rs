@@ -161,13 +161,25 @@ fn hash_whose_only_field_has_lapsed_waits_for_each_late_increment() {
 
 #[test]
 fn increment_by_a_slow_clock_lapses_in_a_region_that_has_forgotten_the_field() {
-    let regions @ [us, eu] = &regions_with(&["HSET h other v", "HINCRBY h f 1", "HPEXPIRE h 100 FIELDS 1 f"]);
-    run(us, "HSET h other w", 2_000);
-    settle_first(us, eu, 2_000);
-    settle_first(us, eu, 3_000);
-    assert_eq!(run(eu, "HINCRBY h f 10", 50), [":11"]);
-    tend(eu, 3_010);
-    agree_on(regions, 3_020, ":-2");
+    for is_early in [false, true] {
+        let regions @ [us, eu] = &regions_with(&["HSET h other v", "HINCRBY h f 1", "HPEXPIRE h 100 FIELDS 1 f"]);
+        if is_early {
+            run(us, "HINCRBY h f 0", 10);
+            Link::new(us, eu, 11).flow(11);
+            run(eu, "SET {h}clock ahead", 200);
+            tend(us, 3_000);
+            forget_early(us, 3_000);
+        } else {
+            run(us, "HSET h other w", 2_000);
+            [2_000, 3_000].into_iter().for_each(|ms| settle_first(us, eu, ms));
+        }
+        assert_eq!(run(eu, "HINCRBY h f 10", 50), [":11"]);
+        tend(eu, 3_010);
+        Link::new(eu, us, 3_020).flow(3_020);
+        assert_eq!(field(us, "f", 3_020), ":-2", "early: {is_early}");
+        let ms = settle_and_ask(&[us, eu], 3_030);
+        assert_eq!(regions.each_ref().map(|store| field(store, "f", ms)), [":-2"; 2], "early: {is_early}");
+    }
 }
 
 #[test]
