@@ -10,7 +10,8 @@ const locks = new Redlock([client], { retryCount: 0 });
 let calls = 0;
 /** @type {Error | undefined} What the server has answered, where redlock only says that it has failed. */
 let cause;
-locks.on('clientError', (error) => (cause = error));
+// The first error counts: redlock follows a failed lock with an unlock, which may be refused after an uncertain lock.
+locks.on('clientError', (error) => (cause ??= error));
 
 /**
  * Makes a call, and returns its result: a number, `refused` or `unknown`.
