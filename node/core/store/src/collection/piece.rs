@@ -421,7 +421,10 @@ impl Cut<'_> {
         let is_left_out = |member: Member<'_>| member.value.is_some() && !wanted.has_any(member);
         let has_all_live = || match taken.next {
             None => taken.live == view.len(),
-            Some(_) => !view.has_change(Time::ZERO, is_left_out),
+            // That takes a whole copy, and a busy queue may have far more removed members than changes.
+            Some(_) => {
+                stored.removed() <= view.len().max(CREATION_REMOVALS_MAX) && !view.has_change(Time::ZERO, is_left_out)
+            }
         };
         let is_refilled =
             self.is_mirrored && self.is_whole && is_first && !is_all && !view.is_empty() && has_all_live();
