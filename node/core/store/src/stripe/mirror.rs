@@ -95,7 +95,9 @@ impl Stripe {
     ) {
         let is_unsent = |entry: Entry<'_>| {
             let is_kept = entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key());
-            !is_kept && !self.has_write_after(entry, floor)
+            // Finality: a string replaces a collection with a later drain, and is evicted. The floor is the string's.
+            let may_be_replaced = || self.stored(entry).is_some_and(|stored| stored.head().is_ended_by(floor));
+            !is_kept && (!self.has_write_after(entry, floor) || may_be_replaced())
         };
         let unsent = self.handles_where(slot, is_unsent);
         self.remove_lives(slot, &unsent, floor);
