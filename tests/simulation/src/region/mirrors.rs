@@ -69,16 +69,21 @@ impl Process {
     }
 }
 
-/// Returns the digests of the keys with a value. One that expires before `at` is not compared. Nor is a key that the
-/// original is fetching: its value may have expired only there.
+/// Returns the digests of the keys with a value. These are not compared:
+/// - A key that expires before `at`.
+/// - A collection that waits for the last piece of a copy, or for a watermark. The mirror follows when that has come.
+/// - A key that the original is fetching. Its value may have expired only there.
 fn digests(store: &Store, slots: &SlotSet, at: Time, is_original: bool) -> Digests {
     let mut keys = Digests::new();
     for slot in (0..SLOTS).map(slot).filter(|slot| slots.contains(*slot)) {
         let stripe = store.lock(store.stripe_of(slot));
         stripe.walk_records(slot, ScanPosition::default(), at, &mut { usize::MAX }, |record| {
-            if record.state.kind() == Kind::Value || is_original && stripe.is_asking(slot, record.key) {
+            let (key, has_value) = (record.key, record.state.kind() == Kind::Value);
+            if stripe.is_arriving(store.address(key), key) || !has_value && is_original && stripe.is_asking(slot, key) {
+                keys.insert(key.to_vec(), Digest::default());
+            } else if has_value {
                 // Each node folds patches in its own time, which changes the stamp.
-                keys.insert(record.key.to_vec(), Digest::of(&Record { stamp: Stamp::ZERO, ..*record }, at.unix_ms()));
+                keys.insert(key.to_vec(), Digest::of(&Record { stamp: Stamp::ZERO, ..*record }, at.unix_ms()));
             }
             true
         });

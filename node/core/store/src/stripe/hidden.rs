@@ -17,6 +17,14 @@ impl Stripe {
         !head.is_lacking() && head.has_begun(|named| self.knowledge.has_seen(slot, named))
     }
 
+    /// Returns whether the copy of a collection is arriving, or it is hidden only until its creation counts as seen.
+    #[cfg(feature = "sabotage")]
+    pub fn is_arriving(&self, at: Address, key: &[u8]) -> bool {
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let stored = held.filter(|held| held.kind() == Kind::Evicted).and_then(|held| self.stored(held));
+        self.collections.copying.contains_key(&at) || stored.is_some_and(|stored| !stored.head().is_lacking())
+    }
+
     /// Returns the writes to a hidden collection that have to wait for a copy, unless every region has had its time to
     /// send one.
     pub(super) fn unsent(&self, slot: Slot, key: &[u8], now: Time) -> Option<Unsent> {
@@ -101,9 +109,13 @@ impl Stripe {
         let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
         let is_due = end.is_some() || self.is_complete(slot, &head);
         if is_due {
-            let key = held.key().to_vec();
+            let (key, was_lacking) = (held.key().to_vec(), head.is_lacking());
             let at = self.address(slot, &key);
             self.expire_collection(at, &key, end.unwrap_or(Stamp::ZERO));
+            if was_lacking && self.holds_value(slot, &key) {
+                // Agreement: a mirror would hide it until the frontier has passed, and so throughout a cut.
+                self.note_regained(at, Time::ZERO);
+            }
         }
         is_due
     }
