@@ -204,8 +204,8 @@ pub const EVICTION_STEPS_MAX: usize = 1_024;
 /// of a leaf. Policy: the next value is evicted in any case.
 pub const EVICTION_SPARED_MAX: usize = 64;
 
-/// How long eviction prefers other values to a write that no region has confirmed. Policy: after that, as in a cut, the
-/// write counts like any other value. Otherwise a cut would evict all values in use.
+/// How long eviction prefers other values to a write that other regions have yet to confirm. Policy: after that, as in
+/// a cut, the write counts like any other value. Otherwise a cut would evict all values in use.
 pub const EVICTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Values ahead of the frontier that eviction passes over in a row. Policy: the next one is evicted.
