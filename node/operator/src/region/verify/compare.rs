@@ -2,7 +2,8 @@
 //!
 //! For each key, the greatest version among all regions is the *newest*. Versions are ordered as in `merge`, so the
 //! newest is what all regions would hold if nothing stood in the way. A region that does not hold it differs, unless
-//! readers find there what they should: the same value and expiry, or no value. These are the cases, with the words that a person reads:
+//! readers find there what they should: the same value and expiry, or no value. These are the cases, with the words
+//! that a person reads:
 //!
 //! | word | the region | can it be repaired |
 //! |---|---|---|
