@@ -6,6 +6,7 @@
 use std::{
     cell::Cell,
     collections::{HashMap, HashSet},
+    future::pending,
     process::ExitCode,
     time::Duration,
 };
@@ -36,7 +37,7 @@ use super::{
 };
 
 /// How a source is followed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Options {
     /// Whether PSYNC is not even tried.
     pub(crate) scans: bool,
@@ -53,7 +54,6 @@ pub(crate) struct Follower {
     pub(crate) backlog: Backlog,
     changes: Receiver<Vec<Change>>,
     is_replica: bool,
-    primacy: Option<Primacy>,
     /// The nodes of the shards that are followed.
     followed: HashSet<String>,
     /// For the slot that each of these shards had at first: the time before which all its changes have arrived.
@@ -92,7 +92,6 @@ pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Re
         backlog: Backlog::default(),
         changes,
         is_replica: !replicas.is_empty(),
-        primacy: options.primacy,
         marks: shards.into_iter().map(|slot| (slot, None)).collect(),
         applied: None,
         reconnected: None,
@@ -102,8 +101,16 @@ pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Re
     let replicas = try_join_all(replicas.into_iter().map(|replica| replica.run(sender.clone())));
     let listeners = try_join_all(listeners.into_iter().map(|listener| listener.run(sender.clone())));
     let (is_ready, ends) = (Cell::new(false), Cell::new(options.ends));
+    let (primacy, watched) = (options.primacy.as_ref(), follower.source.another());
+    let sentinels = async {
+        if let Some(primacy) = primacy {
+            primacy.watch(watched).await;
+        }
+        pending().await
+    };
     tokio::select! {
-        code = follower.run(&is_ready, &ends) => code,
+        code = follower.run(primacy, &is_ready, &ends) => code,
+        never = sentinels => never,
         Err(error) = replicas => Err(error),
         Err(error) = listeners => Err(error),
         Err(error) = watch_signals(&is_ready, &ends) => Err(error),
@@ -125,7 +132,7 @@ async fn watch_signals(is_ready: &Cell<bool>, ends: &Cell<bool>) -> Result<()> {
 }
 
 impl Follower {
-    async fn run(&mut self, is_ready: &Cell<bool>, ends: &Cell<bool>) -> Result<ExitCode> {
+    async fn run(&mut self, primacy: Option<&Primacy>, is_ready: &Cell<bool>, ends: &Cell<bool>) -> Result<ExitCode> {
         if !self.is_replica {
             self.copy_by_scan().await?;
         }
@@ -140,6 +147,9 @@ impl Follower {
                 }
             }
             if ends.get() {
+                if let Some(primacy) = primacy {
+                    primacy.confirm(&mut self.source).await?;
+                }
                 return self.finish().await;
             }
             self.step(MARK_EVERY).await?;
@@ -179,9 +189,6 @@ impl Follower {
     }
 
     async fn finish(&mut self) -> Result<ExitCode> {
-        if let Some(primacy) = self.primacy {
-            primacy.confirm(&mut self.source).await?;
-        }
         std::mem::take(&mut self.streams).into_iter().for_each(|key| self.backlog.note_change(key));
         self.catch_up().await?;
         if self.source.is_proxy || self.target.servers.is_proxy {

@@ -2,13 +2,15 @@
 //!
 //! A cluster needs none of this, since it names its primaries.
 
+use std::cell::Cell;
+
 use anyhow::{Result, bail, ensure};
 use node_protocol::resp::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     keys,
-    limits::{ATTEMPT_PAUSE, HELLO_MAX, OUTAGE_MAX, PROBE_MAX},
+    limits::{ATTEMPT_PAUSE, HELLO_MAX, MARK_EVERY, OUTAGE_MAX, PROBE_MAX},
     report::say,
     servers::{Request, Servers, field, text},
     wire::Wire,
@@ -18,9 +20,10 @@ use super::{
 const HELLO: &str = "__sentinel__:hello";
 
 /// What is known about a source since the start.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Primacy {
-    has_sentinel: bool,
+    /// Whether a Sentinel has been seen. It stays set: after a failover, Sentinel leaves the old primary for a moment.
+    has_sentinel: Cell<bool>,
     /// Whether the user vouches for a source that cannot be checked.
     is_trusted: bool,
 }
@@ -30,26 +33,39 @@ impl Primacy {
     pub(crate) async fn begin(source: &mut Servers, is_trusted: bool) -> Result<Self> {
         let info = source.info(0, &["server", "replication"]).await?;
         ensure!(!info.contains("_mode:sentinel"), "{} is a Sentinel; name its primary", source.seed);
-        let primacy = Self { has_sentinel: has_sentinel(source).await?, is_trusted };
+        let primacy = Self { has_sentinel: Cell::new(has_sentinel(source).await?), is_trusted };
         primacy.confirm(source).await?;
         Ok(primacy)
     }
 
+    /// Looks for a Sentinel until there is one. `source` needs a connection of its own.
+    pub(crate) async fn watch(&self, mut source: Servers) {
+        if source.is_cluster {
+            return;
+        }
+        while !self.has_sentinel.get() {
+            sleep(MARK_EVERY).await;
+            // The connections that follow the source report its failures.
+            self.has_sentinel.set(has_sentinel(&mut source).await.unwrap_or(false));
+        }
+        say(&format!("Sentinel watches {}: the switch waits for it to name the primary", source.seed));
+    }
+
     /// Returns when the source has all writes from before the call. Fails if they go to another server.
-    pub(crate) async fn confirm(self, source: &mut Servers) -> Result<()> {
+    pub(crate) async fn confirm(&self, source: &mut Servers) -> Result<()> {
         let info = source.info(0, &["server", "replication"]).await?;
         if source.is_cluster {
             Ok(())
         } else if field(&info, "role") == Some("slave") {
             until_level(source, &info).await?.map_or(Ok(()), |doubt| self.accept(&doubt))
-        } else if self.has_sentinel || has_sentinel(source).await? {
+        } else if self.has_sentinel.get() || has_sentinel(source).await? {
             ensure_named(source, &info).await?.map_or(Ok(()), |doubt| self.accept(&doubt))
         } else {
             Ok(())
         }
     }
 
-    fn accept(self, doubt: &str) -> Result<()> {
+    fn accept(&self, doubt: &str) -> Result<()> {
         ensure!(self.is_trusted, "{doubt}; name the primary, or pass --trust-source if this server has all writes");
         say(&format!("warning: {doubt}"));
         Ok(())

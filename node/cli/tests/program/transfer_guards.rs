@@ -42,6 +42,7 @@ fn sentinel_does_not_know_the_import_and_its_failover_ends_it() {
     let (mut sentinel, run) = (Client::at(address), it.source.ask::<redis::InfoDict>("INFO").get::<String>("run_id"));
     until("it has read INFO", || sentinel.ask::<Vec<String>>("SENTINEL MASTER main").contains(run.as_ref().unwrap()));
     assert_eq!(sentinel.ask::<Vec<redis::Value>>("SENTINEL REPLICAS main"), []);
+    it.import.until_it_says("Sentinel watches");
 
     let folder = TempDir::new().unwrap();
     let heir = Peer::start("redis-server", folder.path(), &["--replicaof", "127.0.0.1", &watched.to_string()]).unwrap();
