@@ -3,7 +3,9 @@
 use std::{fs, os::unix::net::UnixDatagram, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{DEADLINE, Frozen, Node, Region, fail_over, of_one_node, set, until, until_gone, with_lab};
+use meridian_tests::{
+    DEADLINE, Frozen, Node, Region, fail_over, members, of_one_node, set, until, until_gone, with_lab,
+};
 
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=1", "--replicas=2"];
 const KEYS: u64 = 50_000;
@@ -51,6 +53,8 @@ fn replica_without_a_copy_from_its_new_primary_says_so_and_refuses_reads() {
         ensure!(refusal.to_string().to_uppercase().contains("LOADING"), "{refusal}");
         let info: String = replica.run(&["INFO", "replication"])?;
         ensure!(info.contains("master_link_status:down") && info.contains("master_sync_in_progress:1"), "{info}");
+        // Clients still find the other nodes.
+        ensure!(members(replica)?.len() == region.nodes.len());
         drop(hung);
         let (value,) = until("the replica serves", || read().map(Some))?;
         ensure!(value == "new" && role()?.3 == "connected", "it serves {value} as {:?}", role()?);

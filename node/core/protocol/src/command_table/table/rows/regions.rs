@@ -42,11 +42,11 @@ rows! { $ regions:
     ClusterMeet "cluster|meet" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "ip port:integer [cluster-bus-port:integer]"
         "Refused: `meridian cluster add-node` adds a node" in shell;
-    ClusterMyid "cluster|myid" 2 [STALE] [] Cluster NO_KEYS NO_TIPS
+    ClusterMyid "cluster|myid" 2 [LOADING STALE] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "" "Returns the id of this node" in shell;
-    ClusterMyshardid "cluster|myshardid" 2 [STALE] [] Cluster NO_KEYS VARIES
+    ClusterMyshardid "cluster|myshardid" 2 [LOADING STALE] [] Cluster NO_KEYS VARIES
         "7.2.0" "O(1)" "" "Returns the id of this node's shard" in shell;
-    ClusterNodes "cluster|nodes" 2 [STALE] [] Cluster NO_KEYS VARIES
+    ClusterNodes "cluster|nodes" 2 [LOADING STALE] [] Cluster NO_KEYS VARIES
         "3.0.0" "O(N), where N is the number of nodes" "" "Returns the nodes, one line for each" in shell;
     ClusterReplicas "cluster|replicas" 3 [ADMIN STALE] [] Cluster NO_KEYS VARIES
         "5.0.0" "O(N), where N is the number of replicas" "node-id" "Returns the replicas of a node" in shell;
@@ -61,11 +61,11 @@ rows! { $ regions:
     ClusterSetslot "cluster|setslot" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "slot:integer subcommand=(IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE)"
         "Refused: `meridian cluster rebalance` moves slots" in shell;
-    ClusterShards "cluster|shards" 2 [STALE] [] Cluster NO_KEYS VARIES
+    ClusterShards "cluster|shards" 2 [LOADING STALE] [] Cluster NO_KEYS VARIES
         "7.0.0" "O(N), where N is the number of nodes" "" "Returns the shards with their slots and nodes" in shell;
     ClusterSlaves "cluster|slaves" 3 [ADMIN STALE] [] Cluster NO_KEYS VARIES
         "3.0.0" "O(N), where N is the number of replicas" "node-id" "The former name of CLUSTER REPLICAS" in shell;
-    ClusterSlots "cluster|slots" 2 [STALE] [] Cluster NO_KEYS VARIES
+    ClusterSlots "cluster|slots" 2 [LOADING STALE] [] Cluster NO_KEYS VARIES
         "3.0.0" "O(N), where N is the number of nodes" "" "Returns the runs of slots with their nodes" in shell;
     Readonly "readonly" 1 [LOADING STALE FAST] [CONNECTION] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "" "Lets this connection read from a replica" in shell;
