@@ -437,6 +437,24 @@ fn burst_evicts_no_write_that_is_on_its_way_to_other_regions() {
 }
 
 #[test]
+fn s3fifo_keeps_the_values_in_use_through_a_scan_after_a_burst() {
+    let store = queued(&StoreOptions { peers: vec![region(2)], ..options(4, 64) });
+    let set = |number, ms| {
+        store.make_room(at_ms(ms).wall).expect("values may go");
+        write(&store, &name(number), &[b'v'; 1_000], None, at_ms(ms));
+    };
+    let set_in_use = |number, ms| (set(number, ms), (0..3).for_each(|_| read(&store, number, at_ms(ms))));
+    (0..2_000).for_each(|number| _ = set_in_use(number, 0));
+    store.settings().set_frontier(at_ms(10).wall);
+    (2_000..3_000).for_each(|number| set(number, 20));
+    // From here on, each write counts as confirmed.
+    store.settings().set_frontier(at_ms(1_000).wall);
+    (3_000..3_500).for_each(|number| _ = set_in_use(number, 30));
+    (4_000..8_000).for_each(|number| set(number, 40));
+    assert_eq!((3_000..3_500).filter(|number| held(&store, &name(*number)).is_none()).count(), 0);
+}
+
+#[test]
 fn write_that_stays_unconfirmed_counts_like_any_other_value() {
     for policy in [EvictionPolicy::AllKeysS3Fifo, EvictionPolicy::AllKeysLfu, EvictionPolicy::VolatileTtl] {
         assert!(lost_of_burst(policy, EVICTION_WAIT_MAX.as_millis() as u64 + 10) > 50, "{policy:?}");

@@ -8,7 +8,7 @@
 //! recent values have had.
 //!
 //! The small queue also grows while its values are still on their way to other regions. So a burst of writes evicts
-//! older values, and not its own.
+//! older values, and not its own. It shrinks again as soon as it has a value that may go.
 //!
 //! A hit only counts in the entry, and touches no queue.
 //!
@@ -85,6 +85,8 @@ pub(crate) struct Order {
     tickets: AtomicUsize,
     /// The bits of the share that the small queue should have.
     share: AtomicU64,
+    /// The same for a share that it needs only while its oldest value is on its way.
+    needed: AtomicU64,
     clocks: [GhostClock; 2],
     /// The bytes of the values that have recently left the small queue: by their tickets, and in fact.
     left: [AtomicUsize; 2],
@@ -103,6 +105,7 @@ impl Order {
             bytes: Default::default(),
             tickets: AtomicUsize::new(0),
             share: AtomicU64::new(SHARE_START.to_bits()),
+            needed: AtomicU64::new(0),
             clocks: Default::default(),
             left: Default::default(),
             policy_version: AtomicU32::new(0),
@@ -131,7 +134,8 @@ impl Order {
     }
 
     fn due_queue(&self) -> usize {
-        let is_long = self.small_bytes() >= self.all_bytes() * self.share();
+        let share = self.share().max(f64::from_bits(self.needed.load(Relaxed)));
+        let is_long = self.small_bytes() >= self.all_bytes() * share;
         if is_long { SMALL } else { MAIN }
     }
 
@@ -169,7 +173,7 @@ impl Order {
         let needed = self.small_bytes() / self.all_bytes() + ADAPTION_MAX / self.tickets.load(Relaxed).max(1) as f64;
         let has_room = needed <= SHARE_MAX;
         if has_room {
-            self.share.store(needed.max(self.share()).to_bits(), Relaxed);
+            self.needed.store(needed.to_bits(), Relaxed);
         }
         has_room
     }
@@ -252,6 +256,9 @@ impl Queues {
                 // During a cut all values may be ahead. Passing over them would only disturb the order.
                 self.deferrals = if is_ahead { 0 } else { EVICTION_DEFERRALS_MAX };
                 let order = &self.order;
+                if queue == SMALL && order.needed.load(Relaxed) != 0 {
+                    order.needed.store(0, Relaxed);
+                }
                 order.clocks[queue].advance(bytes as f64 / (order.all_bytes() * GHOST_SHARES[queue]));
                 self.ghosts.add(ticket.at(), queue, self.tickets(), &order.clocks);
                 return Ok((ticket.at(), handle));
