@@ -34,7 +34,9 @@ impl Served {
             Purpose::Move(moving) => moving.slots.clone(),
             Purpose::Return => return None,
         };
-        let (slots, at) = (fed.intersection(&*primary.store.owned()?), primary.clock.at(now).wall.after(AHEAD));
+        // A clock that was set back has expired values before their time, and the mirror may not have.
+        let at = primary.clock.at(now).wall.after(AHEAD).max(primary.set_from);
+        let slots = fed.intersection(&*primary.store.owned()?);
         Some(Self { keys: digests(&primary.store, &slots, at, true), slots, at })
     }
 

@@ -54,6 +54,8 @@ pub(crate) struct Process {
     pub(crate) is_up: bool,
     pub(crate) is_stopped: bool,
     pub(crate) clock: Clock,
+    /// The latest time that the wall clock has shown before it was set.
+    pub(crate) set_from: Time,
     pub(crate) store: Store,
     pub(crate) controller: Controller,
     pub(crate) sequencer: Sequencer,
@@ -168,6 +170,7 @@ impl Process {
             is_up: true,
             is_stopped: false,
             clock,
+            set_from: Time::ZERO,
             store,
             controller: Controller::new(options),
             routing: sequencer.routing().clone(),

@@ -158,7 +158,9 @@ impl Region {
         let most = self.make.offset_max;
         let offset = Offset::from_nanos(self.random.random_range(-most..most));
         note!(self, "the clock of {index} is set to be off by {offset:?}");
-        self.processes[index].clock.offset = offset;
+        let process = &mut self.processes[index];
+        process.set_from = process.set_from.max(process.clock.at(self.now).wall);
+        process.clock.offset = offset;
     }
 
     /// Applies a fault to a process, for this long.
