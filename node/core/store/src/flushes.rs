@@ -90,10 +90,10 @@ impl Flushes {
         self.of_key(key).map(|latest| latest.stamps[index]).max().unwrap_or(Stamp::ZERO)
     }
 
-    /// Returns whether a slot has had a later flush of the same database.
-    pub(crate) fn has_later(&self, slot: Slot, flush: Flush) -> bool {
-        let index = self.slots.index(slot);
-        self.latest.iter().any(|latest| latest.database == flush.database && latest.stamps[index] > flush.stamp)
+    /// Returns the stamp of a slot's latest FLUSHDB of a database, or else of its latest FLUSHALL.
+    pub(crate) fn latest_of(&self, slot: Slot, database: Option<Database>) -> Stamp {
+        let latest = self.latest.iter().find(|latest| latest.database == database);
+        latest.map_or(Stamp::ZERO, |latest| latest.stamps[self.slots.index(slot)])
     }
 
     /// Returns whether a fill of this time was here before a flush.

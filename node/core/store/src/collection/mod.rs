@@ -149,7 +149,7 @@ impl Collection {
         self.head = Head::EMPTY;
         stored.read_head(&mut self.head);
         self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.leaf());
-        self.members.has_endings = stored.value[0] & EXPIRING != 0;
+        self.members.has_endings = stored.has_endings();
     }
 
     /// Returns whether the members do not fit into an entry.
@@ -358,6 +358,12 @@ impl<'a> Stored<'a> {
         value.last_chunk().filter(|_| value[0] & EXPIRING != 0).map(|bytes| Expiries::from_bytes(*bytes))
     }
 
+    /// Returns whether any field may have an expiry.
+    #[inline]
+    fn has_endings(&self) -> bool {
+        self.value[0] & EXPIRING != 0
+    }
+
     #[inline]
     pub(crate) fn shape(&self) -> Shape {
         Self::shape_in(self.value)
@@ -483,7 +489,7 @@ impl<'a> Stored<'a> {
     /// Returns the leaf of a small collection.
     #[inline]
     fn leaf(&self) -> Leaf<'a> {
-        let end = self.value.len() - if self.value[0] & EXPIRING == 0 { 0 } else { Expiries::SIZE };
+        let end = self.value.len() - if self.has_endings() { Expiries::SIZE } else { 0 };
         Leaf(&self.value[HEAD_AT + self.head_length()..end])
     }
 }

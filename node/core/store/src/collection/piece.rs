@@ -17,6 +17,7 @@ use clock::{Stamp, Time};
 use super::{
     Stored,
     coding::{Reader, put_number},
+    ending::expiry_in,
     head::{Head, just_under, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
     merge::Facts,
@@ -26,7 +27,7 @@ use super::{
 use crate::{
     limits::{CREATION_REMOVALS_MAX, PIECE_BYTES, PIECE_MEMBERS},
     progress::Seen,
-    records::{Change, Part, Record, State},
+    records::{Change, Expiry, Part, Record, State},
 };
 
 /// A piece of the collection of a key.
@@ -418,17 +419,10 @@ impl Cut<'_> {
             is_creation && (taken.live < view.len() || taken.next.is_some() || is_remainder || is_doubted());
         // Agreement: a collection runs empty, a mirror forgets it, and it gets members again without a creation. Mere
         // changes would not show the mirror that it has all of them. So the former creation is repeated.
-        let is_left_out = |member: Member<'_>| member.value.is_some() && !wanted.has_any(member);
-        let has_all_live = || match taken.next {
-            None => taken.live == view.len(),
-            // That takes a whole copy, and a busy queue may have far more removed members than changes.
-            Some(_) => {
-                stored.removed() <= view.len().max(CREATION_REMOVALS_MAX) && !view.has_change(Time::ZERO, is_left_out)
-            }
-        };
-        let is_refilled =
-            self.is_mirrored && self.is_whole && is_first && !is_all && !view.is_empty() && has_all_live();
-        if !is_all && (needs_copy || is_refilled && taken.next.is_some()) {
+        let may_refill = self.is_mirrored && self.is_whole && is_first && !is_all && !view.is_empty();
+        let is_refilled = may_refill && taken.next.is_none() && taken.live == view.len();
+        let may_need_more = may_refill && !is_refilled && (taken.next.is_some() || stored.has_endings());
+        if !is_all && (needs_copy || may_need_more && may_have_run_empty(stored, head, wanted)) {
             (taken, is_all) = (self.take(stored, head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();
@@ -550,6 +544,18 @@ impl Cut<'_> {
         let next = stored.view().changes(self.from, wanted.start(head), take);
         Taken { leaf: leaf.into(), next, ..taken }
     }
+}
+
+/// Returns whether a mirror may have held no live member before the `wanted` changes. A field that lapses before the
+/// latest write does not count, although a wall clock that is behind still serves it.
+fn may_have_run_empty(stored: Stored<'_>, head: &Head, wanted: &Wanted) -> bool {
+    let has_lapsed = |expiry: Expiry| expiry.has_passed(head.top.time.unix_ms());
+    let has_stayed = |member: Member<'_>| {
+        member.value.is_some() && !wanted.has_any(member) && !expiry_in(member.tally).is_some_and(has_lapsed)
+    };
+    // The answer costs a whole copy, and a busy queue may have far more removed members than changes.
+    let view = stored.view();
+    stored.removed() <= view.len().max(CREATION_REMOVALS_MAX) && !view.has_change(Time::ZERO, has_stayed)
 }
 
 /// The bits that may be added to the extent: one that only nodes before 0.4.0 read, and [`Cut::ends_only_seen`].

@@ -11,7 +11,7 @@ use std::{
 };
 
 use clock::Time;
-use node_protocol::slot::Slot;
+use node_protocol::slot::{Slot, SlotRange};
 use smallvec::SmallVec;
 
 use super::{FeedItem, OwnedItem};
@@ -19,6 +19,7 @@ use crate::{
     collection::{Fit, Piece, Staged},
     limits::{COPY_PAUSE_MAX, RUN_BYTES_MAX, STAGED_ITEM_BYTES_MAX},
     node::Store,
+    records::Flush,
     settings::Settings,
 };
 
@@ -139,6 +140,17 @@ impl Stage {
             self.memory.set(copies.map(Staged::bytes).sum::<usize>() + self.item_bytes);
         }
         fit == Fit::Taken
+    }
+
+    /// Drops the waiting fills that a flush ends, before it is applied. No stamp would show later that they were here
+    /// first. A feed repeats its flushes, so only a new one counts.
+    pub(super) fn end_fills(&mut self, store: &Store, slots: &SlotRange, flush: Flush) {
+        let is_new = |slot| store.lock(store.stripe_of(slot)).flushes.latest_of(slot, flush.database) < flush.stamp;
+        let is_ended = |waiting: &mut OwnedItem| match waiting.item() {
+            FeedItem::Fill { slot, fill } => slots.contains(slot) && flush.covers(fill.key) && is_new(slot),
+            _ => false,
+        };
+        self.items.iter_mut().for_each(|waiting| _ = waiting.take_if(is_ended));
     }
 
     fn close(&mut self, is_over: impl Fn(Slot, &Staged) -> bool) {

@@ -72,9 +72,19 @@ impl Knowledge {
 
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
     pub(crate) fn arrived(&self, slot: Slot) -> Time {
+        self.seen.least_of_regions(slot, self.settings.peers() | self.original_of(slot))
+    }
+
+    /// Returns the time up to which a slot follows the node that it is copied from. Its owner has no such limit.
+    pub(crate) fn copied_until(&self, slot: Slot) -> Time {
+        self.seen.least_of_regions(slot, self.original_of(slot))
+    }
+
+    /// Returns the bit of this region if a slot is copied from another of its nodes.
+    fn original_of(&self, slot: Slot) -> u64 {
         let own = self.origin();
         let is_mirror = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
-        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_mirror) << own.region().number())
+        u64::from(is_mirror) << own.region().number()
     }
 
     /// Returns a time up to which no further write to a slot will arrive.

@@ -11,3 +11,10 @@ pub struct Flush {
     /// Records at or under this stamp have ended.
     pub stamp: Stamp,
 }
+
+impl Flush {
+    /// Returns whether a stored key belongs to what is flushed.
+    pub(crate) fn covers(self, key: &[u8]) -> bool {
+        self.database.is_none_or(|database| Database::split(key).0 == database)
+    }
+}

@@ -6,7 +6,8 @@
 //! come. The caller limits how many entries a sweep visits. Values that it does not reach remain misses and are dropped
 //! in a later round.
 //!
-//! Expiry is local: every node does it by its own clock, and nothing is sent.
+//! Expiry is local, and nothing is sent. Every node hides a value by its own clock. A mirror drops it only when the
+//! watermarks of its original agree: its own clock may be wrong, and it could not get the value again.
 //!
 //! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
 //! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value
@@ -52,6 +53,7 @@ impl Stripe {
         if self.settings.keeps_expired() {
             return false;
         }
+        let now_ms = now_ms.min(self.knowledge.copied_until(slot).unix_ms());
         let after = Time::from_unix_ms(expiry.unix_ms() + 1);
         // The end of a collection may lie after its expiry. Its later members stay.
         let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);

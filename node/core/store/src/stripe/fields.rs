@@ -87,7 +87,10 @@ impl Stripe {
     /// Removes some expired fields of a hash. Returns their number.
     #[cold]
     fn expire_fields(&mut self, at: Address, key: &[u8], now: Time) -> usize {
-        let Some(handle) = self.find(at, key).filter(|_| !self.settings.keeps_expired()) else { return 0 };
+        let now = now.min(self.knowledge.copied_until(at.slot));
+        let is_due =
+            |held: &Handle| !self.settings.keeps_expired() && has_expired_fields(Entry::at(&self.heap, *held), now);
+        let Some(handle) = self.find(at, key).filter(is_due) else { return 0 };
         let (is_reported, is_alone) =
             (self.key_to_report(at.slot, handle).is_some(), self.sharing(key) == Sharing::Alone);
         let (mut count, mut is_empty) = (0, false);

@@ -14,10 +14,7 @@
 //! FLUSHALL also raises the floors. That is how peers before protocol 5 learn of it if they miss its item.
 
 use clock::{Stamp, Time};
-use node_protocol::{
-    database::Database,
-    slot::{Slot, SlotRange, SlotSet},
-};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::Stripe;
 use crate::{
@@ -75,13 +72,12 @@ impl Stripe {
     /// A client flushes here, a reader fills a key, and a region with a slower clock flushes because that row has
     /// changed.
     fn end_fills_of_loser(&mut self, slots: &[SlotRange], flush: Flush) {
-        let is_of_flush = |key: &[u8]| flush.database.is_none_or(|database| Database::split(key).0 == database);
         let own = self.slots.clone();
         for slot in slots.iter().filter_map(|slots| own.intersection(slots)).flat_map(|slots| slots.iter()) {
             let is_news = self.knowledge.may_stamp(slot) && self.knowledge.is_news(slot, flush.stamp);
-            if is_news && self.flushes.has_later(slot, flush) {
+            if is_news && self.flushes.latest_of(slot, flush.database) > flush.stamp {
                 self.fills.tokens.void_slot(slot);
-                self.end_fills_where(slot, is_of_flush);
+                self.end_fills_where(slot, |key| flush.covers(key));
             }
         }
     }

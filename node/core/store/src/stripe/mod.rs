@@ -160,7 +160,7 @@ pub struct Stripe {
     vacancies: Vacancies,
     waiters: Arc<Waiters>,
     pub(super) fills: Fills,
-    pub(super) flushes: Flushes,
+    pub(crate) flushes: Flushes,
     pub(super) lacks: Lacks,
     pub(super) resends: Resends,
     pub(super) prefixes: Arc<Prefixes>,

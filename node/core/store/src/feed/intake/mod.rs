@@ -256,6 +256,7 @@ impl Intake {
                 store.set_owed(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
             }
             FeedItem::Flush { slots, flush } => {
+                self.stages.iter_mut().for_each(|stage| stage.end_fills(store, slots, *flush));
                 let accepted: Vec<_> =
                     self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
                 for index in store.stripes_of(slots) {

@@ -46,6 +46,7 @@ fn session_that_expired_during_a_cut_returns_with_the_first_batch() {
         follow.flow(1_000);
         (1..60).for_each(|second| expire(&us, at(1_000 * second + 3_500), 1_000 * second + 500));
         expire(&us, last, 60_000);
+        follow.flow(60_000);
         [&eu, &replica].iter().for_each(|store| tend(store, 60_000));
         assert_eq!((expiry(&eu), expiry(&replica)), (None, None));
         follow.flow(60_000);
@@ -171,12 +172,13 @@ fn replica_that_has_dropped_an_expired_value_gets_it_with_a_late_extension() {
     let (mut link, mut follow) = (Link::new(&us, &eu, 1), Link::new(&eu, &replica, 1));
     link.flow(1);
     follow.flow(1);
-    expire(&us, at(9_000), 900);
+    expire(&us, at(90_000), 900);
+    follow.flow(12_000);
     tend(&replica, 12_000);
     assert_eq!(read(&replica, KEY, 0), None);
-    link.flow(2_000);
-    follow.flow(2_000);
-    assert_eq!(expiry(&replica), Some(at(9_000)));
+    link.flow(12_001);
+    follow.flow(12_001);
+    assert_eq!(expiry(&replica), Some(at(90_000)));
 }
 
 #[test]

@@ -97,6 +97,7 @@ fn extension_behind_a_cut_brings_a_field_back() {
         let mut to_replica = Link::new(&regions[0], &replica, 3);
         to_replica.flow(4);
         run(&regions[1], "HPEXPIRE h 90000 FIELDS 1 f", 50);
+        to_replica.flow(60_000);
         for store in [&regions[0], &replica] {
             tend(store, 60_000);
             assert_eq!((store.counters().expired_fields, &*field(store, "f", 60_000)), (1, ":-2"));

@@ -1,6 +1,6 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
-use node_protocol::slot::SlotSet;
+use node_protocol::{database::Database, slot::SlotSet};
 use node_store::{EvictionPolicy, Feed, Intake, Scope, Store};
 
 use super::{Link, evict, forget_early, members, node, replica_among, run, settle, tend};
@@ -350,5 +350,66 @@ fn replica_that_has_forgotten_an_empty_set_early_gets_the_members_of_another_reg
         Link::new(&eu, &us, 9).flow(9);
         link.flow(10);
         assert_eq!(run(&replica, "SCARD {t}k", 11), [format!(":{added}")], "{removed} removed");
+    }
+}
+
+#[test]
+fn replica_that_has_forgotten_a_lapsed_hash_gets_the_field_that_its_primary_adds() {
+    let [primary, replica, other] = &nodes();
+    let mut feed = Link::new(primary, replica, 0);
+    ["HSETEX {t}k PX 10 FIELDS 1 old 1", "SET {t}evicted v"].iter().for_each(|line| _ = run(primary, line, 1));
+    settle(&[primary, other], 2);
+    evict(primary, "{t}evicted", 4);
+    run(other, "SET {t}ahead v", 30);
+    Link::new(other, primary, 30).flow(30);
+    feed.flow(30);
+    tend(replica, 30);
+    forget_early(replica, 30);
+    // The wall clock of the primary is behind, so the first field has not expired there.
+    run(primary, "HSET {t}k new 2", 5);
+    feed.flow(30);
+    assert_eq!(run(replica, "HGETALL {t}k", 30), ["new", "2"]);
+}
+
+#[test]
+fn flush_ends_a_fill_that_waits_for_a_replacement() {
+    for (flushed, is_kept) in [(None, false), (Database::new(0), false), (Database::new(1), true)] {
+        let [primary, replica, _] = &nodes();
+        let mut feed = Link::new(primary, replica, 0);
+        run(primary, "SADD {t}k old", 1);
+        feed.flow(1);
+        add_many(primary, "{t}next", 2);
+        run(primary, "RENAME {t}next {t}k", 2);
+        feed.step(at_ms(3), 1, || {});
+        fill(primary, b"{t}row", 5_000);
+        (0..3).for_each(|_| _ = feed.step(at_ms(3), 1, || {}));
+        assert_eq!(read(replica, b"{t}row", 5_000), None, "the fill waits");
+        primary.flush(flushed, at_ms(5_001).wall);
+        feed.flow(5_002);
+        assert_eq!([primary, replica].map(|store| read(store, b"{t}row", 5_002).is_some()), [is_kept; 2]);
+    }
+}
+
+#[test]
+fn replica_loses_nothing_while_its_clock_is_far_ahead() {
+    const HOUR_MS: u64 = 3_600_000;
+    for (writes, ask) in [
+        (&["SET {t}k v EX 60"][..], "GET {t}k"),
+        (&["SADD {t}k v", "EXPIRE {t}k 60"], "SMEMBERS {t}k"),
+        (&["HSETEX {t}k EX 60 FIELDS 1 name v"], "HVALS {t}k"),
+    ] {
+        for regions in [1, 2] {
+            let primary = &primary_among(regions, 100);
+            let replica = &replica_among(primary, regions);
+            let mut feed = Link::new(primary, replica, 0);
+            writes.iter().for_each(|line| _ = run(primary, line, 1));
+            feed.flow(2);
+            assert_eq!(run(replica, "EXISTS {t}k", HOUR_MS), [":0"]);
+            tend(replica, HOUR_MS);
+            assert_eq!(run(replica, ask, 3), ["v"], "{writes:?}");
+            feed.flow(HOUR_MS);
+            tend(replica, HOUR_MS + 1_000);
+            assert_eq!(replica.census().values, 0, "{writes:?}");
+        }
     }
 }
