@@ -16,6 +16,9 @@ const REDIS: &str = include_str!("redis-7.0.txt");
 /// Rows that differ from Redis on purpose: Redis hides the subcommands of DEBUG, and calls most keys of SORT unknown.
 const DIFFERENT: [&str; 3] = ["debug", "sort", "sort_ro"];
 
+/// Rows that also have the flag `loading`, as in Valkey.
+const LOADING: [&str; 4] = ["cluster|myid", "cluster|nodes", "cluster|shards", "cluster|slots"];
+
 fn request(line: &str) -> ArgsBuf {
     line.split(' ').collect()
 }
@@ -74,7 +77,9 @@ fn rows_agree_with_redis() {
         let name = line.split(' ').next().unwrap();
         let command = super::find_full(name.as_bytes()).unwrap_or_else(|| panic!("{name} is missing"));
         if !DIFFERENT.contains(&name) {
-            assert_eq!(row_as_redis_shows_it(command), line);
+            let row =
+                if LOADING.contains(&name) { line.replace(" stale ", " loading,stale ") } else { line.to_owned() };
+            assert_eq!(row_as_redis_shows_it(command), row);
         }
     }
 }
