@@ -20,6 +20,8 @@ pub(crate) struct Staged {
     first: Box<[u8]>,
     /// The creation that it names.
     named: Stamp,
+    /// The time up to which it leaves out members.
+    dropped: Time,
     /// Where the next piece begins.
     next: Place,
     members: Members,
@@ -50,6 +52,7 @@ impl Staged {
             key: piece.key.into(),
             first: piece.bytes.into(),
             named: content.head.named,
+            dropped: content.head.dropped,
             next: next.clone(),
             members: Members::new(content.shape),
             stamps: Merged::default(),
@@ -78,7 +81,9 @@ impl Staged {
 
     /// Takes in a piece of the key, if it continues the copy.
     pub(crate) fn take(&mut self, content: &Content<'_>) -> Fit {
-        let is_other = content.shape != self.members.shape || content.begins_copy() && content.head.named != self.named;
+        let is_other = content.shape != self.members.shape
+            || content.head.dropped != self.dropped
+            || content.begins_copy() && content.head.named != self.named;
         match &content.extent {
             Extent::Changes | Extent::Partial => Fit::Later,
             Extent::Whole { from, to: Some(to) } if !is_other => {

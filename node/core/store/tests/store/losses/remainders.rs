@@ -6,7 +6,8 @@ use clock::{Stamp, Time};
 use node_store::{Asker, EvictionPolicy, Store, Vocabulary, limits::KEPT_CHANGE_BYTES_MAX};
 
 use super::{
-    Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask, settle_first, tend,
+    Link, ask, evict, forget_early, links, members, node, replica_of, run, send_all, settle, settle_and_ask,
+    settle_first, tend,
 };
 use crate::support::{at_ms, nodes::transact, parcel::Parcel};
 
@@ -171,6 +172,24 @@ fn readers_get_no_part_of_a_copy_that_has_begun_during_another_one() {
     let mut shown = BTreeSet::new();
     while !link.step(at_ms(9), 1, || _ = shown.insert(run(&small, "SCARD k", 9).concat())) {}
     assert!(shown.contains(":2002") && shown.iter().all(|it| [":1", ":2", ":2002"].contains(&&**it)), "{shown:?}");
+}
+
+#[test]
+fn readers_get_no_part_of_a_copy_whose_sender_evicts_and_takes_over_their_remainder() {
+    let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
+    let [large, small, _] = regions(&[&format!("SADD k {}", many.join(" "))]);
+    evict(&small, "k", 5);
+    run(&small, "SADD k new", 6);
+    let mut link = Link::new(&large, &small, 7);
+    link.flow(7);
+    Link::new(&small, &large, 7).flow(7);
+    (0..3).for_each(|_| _ = link.step(at_ms(8), 1, || {}));
+    evict(&large, "k", 9);
+    send_all(&small, &large, 10);
+    assert_eq!(run(&large, "SMEMBERS k", 10), ["new"]);
+    let mut shown = BTreeSet::new();
+    while !link.step(at_ms(11), 1, || _ = shown.insert(run(&small, "SCARD k", 11).concat())) {}
+    assert!(shown.contains(":1") && shown.iter().all(|it| [":0", ":1"].contains(&&**it)), "{shown:?}");
 }
 
 #[test]
