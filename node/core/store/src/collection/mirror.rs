@@ -49,7 +49,7 @@ impl Collection {
             range.into_iter().for_each(|range| self.drop_unsent(piece, range, &mut merged));
             self.take_members(piece, &mut merged);
         }
-        self.settle_base(&before);
+        self.settle_base(&before, sent);
         merged.is_copying = range.is_some_and(|(_, to)| to.is_some());
         self.compare_with(&before, &mut merged);
         merged

@@ -102,8 +102,10 @@ impl Stripe {
         let unsent = self.handles_where(slot, is_unsent);
         self.remove_lives(slot, &unsent, floor);
         // Finality: this node misses evictions, gets the slot whole, and is promoted. Another replica that is behind
-        // this copy may have missed them too.
-        let own = seen.iter().filter(|(origin, _)| origin.region() == self.origin().region() && floor > Stamp::ZERO);
+        // this copy may have missed them too. An eviction leaves a floor or a marker.
+        let is_marker = |handle| Entry::at(&self.heap, handle).kind() == Kind::Evicted;
+        let has_evicted = floor > Stamp::ZERO || self.table(slot).handles().any(is_marker);
+        let own = seen.iter().filter(|(origin, _)| origin.region() == self.origin().region() && has_evicted);
         let copied = own.map(|(origin, time)| Stamp { time, origin }).fold(self.table(slot).evicted, Stamp::max);
         self.table_mut(slot).evicted = copied;
         if self.fills.are_used() {

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, mem};
 use clock::{Incarnation, Stamp, Time};
 use node_protocol::slot::{Slot, SlotSet};
 
-use super::Stripe;
+use super::{Stripe, fields::STAMP_LEAD_MAX};
 use crate::{
     memory::Item,
     records::{Address, Expiry},
@@ -67,6 +67,8 @@ impl Stripe {
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
         if self.origin().incarnation() == Incarnation::UNBORN {
             self.resends.note_differing(at.slot);
+            // The primary has stamped this soon after its last watermark. A successor that is behind it lacks the value.
+            self.raise_differs_until(at.slot, self.knowledge.copied_until(at.slot).after(STAMP_LEAD_MAX));
         } else {
             let stamp = self.knowledge.hlc.issue(now, Time::ZERO);
             self.log_regained(at, stamp);

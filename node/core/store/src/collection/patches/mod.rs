@@ -134,10 +134,12 @@ impl Collection {
     }
 
     /// Notes what a new base has ended at a mirror, or else that it is missing.
-    pub(super) fn settle_base(&mut self, before: &Head) {
+    pub(super) fn settle_base(&mut self, before: &Head, sent: &Head) {
         let base = self.head.base;
         if base > before.base && self.has_base() {
             self.take_base();
+            // An eviction hides even a string that keeps its base.
+            self.head.lost = self.head.lost.max(sent.lost);
         } else if base.time > self.head.dropped && !self.has_base() {
             self.head.lack(base);
         }

@@ -6,7 +6,7 @@ use node_store::{EvictionPolicy, Feed, Intake, Scope, Store};
 use super::{Link, evict, forget_early, members, node, replica_among, run, settle, tend};
 use crate::support::{
     at_ms,
-    nodes::{fill, read},
+    nodes::{fill, read, send_all, the_slot},
     origin,
 };
 
@@ -412,4 +412,44 @@ fn replica_loses_nothing_while_its_clock_is_far_ahead() {
             assert_eq!(replica.census().values, 0, "{writes:?}");
         }
     }
+}
+
+#[test]
+fn primary_that_starts_from_a_snapshot_passes_on_the_eviction_that_its_replica_has_missed() {
+    let former = &primary_among(2, 100);
+    let [next, replica] = &[(); 2].map(|()| replica_among(former, 2));
+    run(former, "SET {t}k v", 1);
+    Link::new(former, replica, 2).flow(2);
+    evict(former, "{t}k", 3);
+    let (feed, intake) = (Feed::of_snapshot(former, SlotSet::all()), Intake::of_slots(SlotSet::all()));
+    Link { from: former, to: next, feed, intake, values: 0 }.flow(4);
+    promote(next, 5);
+    replica.follow(next.origin(), at_ms(5).wall);
+    Link::new(next, replica, 6).flow(6);
+    assert_eq!(run(replica, "EXISTS {t}k", 7), [":0"]);
+}
+
+#[test]
+fn replica_hides_a_bitmap_that_its_primary_has_evicted_with_all_its_parts() {
+    let [primary, replica, _] = &nodes();
+    ["SET {t}k base", "SETBIT {t}k 3 1"].iter().zip(1..).for_each(|(line, ms)| _ = run(primary, line, ms));
+    evict(primary, "{t}k", 3);
+    Link::new(primary, replica, 4).flow(4);
+    assert_eq!(run(replica, "EXISTS {t}k", 5), [":0"]);
+}
+
+#[test]
+fn replica_knows_that_its_new_primary_has_missed_a_value_that_came_back() {
+    let [primary, next, other] = &nodes();
+    let replica = &replica_among(primary, 2);
+    run(other, "SET {t}k v", 1);
+    Link::new(other, primary, 2).flow(2);
+    evict(primary, "{t}k", 3);
+    let mut feeds = [next, replica].map(|to| Link::new(primary, to, 4));
+    feeds.iter_mut().for_each(|feed| feed.flow(4));
+    send_all(other, primary, 5);
+    feeds[1].flow(6);
+    assert_eq!([next, replica].map(|store| run(store, "EXISTS {t}k", 6)), [[":0"], [":1"]]);
+    promote(next, 7);
+    assert_eq!(replica.slots_with_unseen_regains(next.origin(), &next.seen_table_at_home(at_ms(7))), the_slot());
 }
