@@ -134,6 +134,8 @@ struct Covers {
     owned: Option<Arc<SlotSet>>,
     /// The origins that speak.
     live: BTreeMap<Origin, SlotSet>,
+    /// For those of other regions, the slots that they do not claim, if there are any.
+    unclaimed: BTreeMap<Origin, SlotSet>,
     /// The slots for all other origins.
     silent: SlotSet,
 }
@@ -507,8 +509,14 @@ impl Store {
             let silent = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
             // An origin takes a report for a statement about all that it claims, also where another claim holds here.
             let cover = |origin| Some((origin, matrix.claimed(origin)?.intersection(&silent)));
-            let live = matrix.live_origins().filter_map(cover).collect();
-            *last = Arc::new(Covers { changes: matrix.changes(), owned, live, silent });
+            let live: BTreeMap<_, _> = matrix.live_origins().filter_map(cover).collect();
+            let rest = |(origin, claimed): (&Origin, &SlotSet)| {
+                let mut rest = silent.clone();
+                rest.subtract(claimed);
+                (origin.region() != self.origin().region() && !rest.is_empty()).then_some((*origin, rest))
+            };
+            let unclaimed = live.iter().filter_map(rest).collect();
+            *last = Arc::new(Covers { changes: matrix.changes(), owned, live, unclaimed, silent });
         }
         last.clone()
     }

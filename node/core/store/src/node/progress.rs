@@ -33,8 +33,8 @@ impl Store {
     }
 
     /// Returns what this node has seen in every slot that it owns, including the watermark of its own origin. For an
-    /// origin that speaks, only the slots that it claims count ([`Time::MAX`] if this node owns none of them); for
-    /// a silent origin, all slots count.
+    /// origin that speaks, the slots that it claims count, and those that it has given to a node which is not heard yet
+    /// ([`Time::MAX`] if this node owns none of them). For a silent origin, all slots count.
     pub fn seen_minima(&self, now: Now) -> Seen {
         let (covers, own) = (self.covers(), self.origin());
         let mut minima: Vec<(Origin, Time)> = covers.live.keys().map(|origin| (*origin, Time::MAX)).collect();
@@ -59,7 +59,10 @@ impl Store {
                 } else {
                     stripe.seen().least(*origin, slots.ranges())
                 };
-                *least = here.map_or(*least, |here| here.min(*least));
+                // A write stays: a slot moves before its last writes have come, and a third region has not heard of the
+                // move. That region would take the report for one about this slot too, and pass over those writes.
+                let left = covers.unclaimed.get(origin).and_then(|slots| stripe.seen().least_as_last(*origin, slots));
+                *least = here.into_iter().chain(left).fold(*least, Time::min);
             }
         }
         // A write stays: a slot moves to a speaker that is not heard here, and a third region brings its later writes to

@@ -16,7 +16,7 @@
 //! runs of slots that have seen equally much.
 
 use clock::{Origin, RegionId, Time};
-use node_protocol::slot::{Slot, SlotRange};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::column::Column;
 
@@ -382,6 +382,16 @@ impl SeenTable {
             column.least(first, end).unwrap_or(Time::ZERO)
         };
         mine.map(least).min()
+    }
+
+    /// As [`least`](Self::least), for those of the `slots` in which `origin` was heard, and no later one of its region.
+    pub(crate) fn least_as_last(&self, origin: Origin, slots: &SlotSet) -> Option<Time> {
+        let is_last = |(slots, time): &(SlotRange, Time)| {
+            *time > self.base.at(self.index(slots.first))
+                && self.least_of(origin.region(), None, slots, Time::ZERO).is_some_and(|latest| latest <= *time)
+        };
+        let runs = slots.ranges_in(&self.slots).flat_map(|slots| self.runs_in(&slots, origin));
+        runs.filter(is_last).map(|(_, time)| time).min()
     }
 
     /// Returns how far a region is seen in all of `slots` that are in this table; `None` if there are none. `speaker`

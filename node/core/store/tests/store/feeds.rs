@@ -354,6 +354,24 @@ fn feed_lacks_slots_that_its_node_takes_later() {
 }
 
 #[test]
+fn report_covers_a_slot_that_was_given_away_until_its_new_owner_is_heard() {
+    let (peer, [giver, taker]) = (a_region(2, 100), [1, 2].map(|incarnation| origin(1, incarnation)));
+    let ([kept, given], mut intake) =
+        ([b"a", b"b"].map(|key| Slot::of(key)), Intake::of_region(None).sent_by(region(1)));
+    let mut hear = |origin, epoch, slots: &[Slot], ms| {
+        let slots = Arc::new(slots.iter().copied().collect::<SlotSet>());
+        peer.update_matrix(|matrix| matrix.announce(origin, Time::ZERO, &Claim { epoch, slots: slots.clone() }));
+        for item in [FeedItem::Speaks { origin, epoch, slots }, FeedItem::Watermark { origin, time: at_ms(ms).wall }] {
+            intake.take(&peer, &item, &Seen::new(), at_ms(ms)).unwrap();
+        }
+        peer.seen_minima(at_ms(ms)).at(giver)
+    };
+    assert_eq!(hear(giver, 1, &[kept, given], 10), at_ms(10).wall);
+    assert_eq!(hear(giver, 2, &[kept], 20), at_ms(10).wall);
+    assert_eq!(hear(taker, 2, &[given], 30), at_ms(20).wall);
+}
+
+#[test]
 fn node_repeats_its_claim_for_each_newer_map() {
     let [source, peer] = [1, 2].map(|id| a_region(id, 100));
     source.set_owned([Slot::of(b"a")].into_iter().collect(), 18);
