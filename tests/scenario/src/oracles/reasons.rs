@@ -48,6 +48,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || misses.may_pass_for_deleted(region, key)
             || misses.may_be_in_doubt(key)
             || history.joined.is_some() && key.is_typed && misses.may_be_evicted(key);
+        let is_only_here =
+            key.prefix == Prefix::Invalidations || key.prefix == Prefix::Listed && self.write.region == LISTED;
         self.is_at_risk() && may_be_dropped
             || history.was_in_flight_at_removal(self.write)
             // No delete of the other regions has reached a fill from before the first link. It may be an old row.
@@ -55,8 +57,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || key.is_filled()
                 && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at + history.apart())
             // A replica that no region has waited for takes over, and cannot know which keys have ended. It drops its
-            // fills and the values that it may have missed an invalidation of. It fetches a listed value again.
-            || (key.is_filled() || key.prefix == Prefix::Invalidations || key.prefix == Prefix::Listed && at < Duration::MAX)
+            // fills and the values that it may have missed an invalidation of. It fetches what another region has.
+            || (key.is_filled() || is_only_here || key.prefix == Prefix::Listed && at < Duration::MAX)
                 && history.skips_replicas
                 && history.may_be_lost(region, self.write.called, at)
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
