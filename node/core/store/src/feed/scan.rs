@@ -245,7 +245,7 @@ impl Scan {
         let table = stripe.table(self.slot);
         // A snapshot is told of evictions only here, and its loader has to know that there were some.
         let is_unseen = |(of, time)| of == context.consumer || time <= context.matrix.birth(of);
-        let is_first_copy = || context.copies_fills() && self.since.iter().all(is_unseen);
+        let is_first_copy = || context.feeds_mirror() && self.since.iter().all(is_unseen);
         let may_differ = context.copies_fills() && self.low < table.differs_until
             || (context.tells_evictions || is_first_copy()) && self.low < table.evicted.time;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
