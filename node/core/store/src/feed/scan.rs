@@ -187,7 +187,7 @@ impl Scan {
         let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
         // Succession: this node resigns, its predecessor returns a late watermark, and its successor has not got that.
         let (own, promised) = (stripe.origin(), context.promised_max(stripe));
-        let passed_on = promised.max(stripe.knowledge.birth()).max(stripe.table(slot).latest());
+        let passed_on = promised.max(stripe.knowledge.birth());
         let limited =
             |origin: Origin, time: Time| if origin.region() == own.region() { time.min(passed_on) } else { time };
         let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then(|| limited(origin, time)));

@@ -36,6 +36,8 @@ fn primary_that_has_resigned_passes_on_no_later_watermark_of_its_predecessor() {
     us.begin_incarnation(origin(1, 1), at_ms(500).wall, at_ms(500).wall);
     us.settings().succession.promise_until(at_ms(1_000).monotonic);
     us.lock(us.stripe_of(Slot::of(KEY))).advance_seen(&SlotRange::ALL, former.origin(), at_ms(1_200).wall);
+    // The slot changes afterwards, as when a replica returns a record. The next owner does not learn of that.
+    write(&us, KEY, b"v", None, at_ms(1_100));
     send_all(&us, &eu, 2_000);
     assert_eq!(watermark_at(&eu, &former).unix_ms(), at_ms(1_000).wall.unix_ms());
 }
