@@ -83,10 +83,12 @@ impl Stripe {
             self.ask_for(at.slot, key, collection.head.top, now);
         }
         if merged.is_copying {
-            self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
+            let copying = self.collections.copying.entry(at).or_default();
+            copying.until = now.after(COPY_PAUSE_MAX);
+            copying.has_floor |= content.head.gone > before.gone;
         }
-        let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
-        if !merged.has_changed && !has_ended_copy {
+        let ended = (!merged.is_copying && content.is_whole()).then(|| self.collections.copying.remove(&at)).flatten();
+        if !merged.has_changed && ended.is_none() {
             let is_level = collection.head.dropped > Time::ZERO && collection.head.dropped == content.head.dropped;
             let is_all =
                 is_level && content.is_whole() && !merged.is_copying && !merged.wants_copy && !before.was_lacking;
@@ -97,9 +99,7 @@ impl Stripe {
             return Ok(Outcome::Stale);
         }
         let head = &mut collection.head;
-        // Agreement: the first piece of one whole copy drops members, and another copy raises `gone`. No stamp stands
-        // for that change, so replicas would keep the members unless they get the collection again.
-        merged.is_regained |= has_ended_copy && head.gone > before.gone;
+        merged.is_regained |= ended.is_some_and(|copy| copy.has_floor);
         head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
         if head.is_lacking() && !head.latest.covers(head.top) {
             // Finality: the entry is forgotten, and a copy of the slot has to get that floor.

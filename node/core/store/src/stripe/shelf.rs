@@ -38,12 +38,22 @@ pub(super) struct Shelf {
     pub(super) untidy: VecDeque<(Address, Time)>,
     /// Keys that were taken out of that queue, since their drains wait for a removed region.
     pub(super) drained: Vec<Address>,
-    /// Keys of which a copy is arriving, and until when they are kept for its next piece.
-    pub(super) copying: BTreeMap<Address, Time>,
+    /// Keys of which a copy is arriving.
+    pub(super) copying: BTreeMap<Address, Copying>,
     pub(super) garbage: Garbage,
     /// For the next small collection that is opened, and for its entry.
     pub(super) spare: Option<Box<Collection>>,
     pub(super) value: Vec<u8>,
+}
+
+/// A copy that is arriving in several pieces.
+#[derive(Debug, Default)]
+pub(super) struct Copying {
+    /// Until when its key is kept for the next piece.
+    pub(super) until: Time,
+    /// Whether it has a higher floor than the collection had. Its pieces may then drop members, for which no stamp
+    /// stands. So the mirrors get the collection again when the copy ends, even if another one ends it.
+    pub(super) has_floor: bool,
 }
 
 /// What the entry of a collection accounts for.

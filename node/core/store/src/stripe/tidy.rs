@@ -125,8 +125,11 @@ impl Stripe {
     /// Gives up the copies whose next piece has not come.
     fn end_stalled_copies(&mut self) {
         let frontier = self.settings.frontier();
-        let stalled: Vec<_> = self.collections.copying.extract_if(.., |_, until| *until < frontier).collect();
-        for (at, _) in stalled {
+        let stalled: Vec<_> = self.collections.copying.extract_if(.., |_, copy| copy.until < frontier).collect();
+        for (at, copy) in stalled {
+            if copy.has_floor {
+                self.note_regained(at, Time::ZERO);
+            }
             for key in self.collections_at(at, |entry| entry.kind() != Kind::Value) {
                 self.change_collection(at, &key, |_| {});
             }
@@ -203,7 +206,8 @@ impl Stripe {
     /// Lowers the times for which collections wait to `limit` at most.
     pub(super) fn lower_waits(&mut self, limit: Time) {
         let untidy = self.collections.untidy.iter_mut().map(|(_, time)| time);
-        let waits = self.collections.copying.values_mut().chain(self.collections.due.passed.values_mut());
+        let copies = self.collections.copying.values_mut().map(|copy| &mut copy.until);
+        let waits = copies.chain(self.collections.due.passed.values_mut());
         untidy.chain(waits).for_each(|time| *time = limit.min(*time));
         self.collections.folds.lower(limit);
         self.lacks.lower(limit);
