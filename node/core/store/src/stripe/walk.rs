@@ -271,7 +271,7 @@ impl Stripe {
             |handle| {
                 let held = Entry::at(&self.heap, handle);
                 let is_named =
-                    held.newest() == stamp && !held.is_fill() && KeyHash::of(&self.hasher, held.key()) == at.hash;
+                    self.is_left_by(held, stamp) && !held.is_fill() && KeyHash::of(&self.hasher, held.key()) == at.hash;
                 if is_named && !self.is_flushed(at.slot, held) {
                     visit(held);
                 }
@@ -281,8 +281,15 @@ impl Stripe {
 
     /// Returns whether the record or the fill that an item of the log names is still as the item left it.
     pub(crate) fn is_current(&self, item: Item) -> bool {
-        let is_named = |held: Entry<'_>| held.is_fill() == item.address().is_none() && held.newest() == item.stamp();
+        let is_named =
+            |held: Entry<'_>| held.is_fill() == item.address().is_none() && self.is_left_by(held, item.stamp());
         item.subject().address().is_none_or(|at| self.entries_at(at).any(is_named))
+    }
+
+    /// Returns whether the latest change of an entry has this stamp. A collection also takes changes with older stamps.
+    #[inline(always)]
+    fn is_left_by(&self, entry: Entry<'_>, stamp: Stamp) -> bool {
+        entry.newest() == stamp && !self.stored(entry).is_some_and(|stored| stored.has_late_change())
     }
 
     /// Returns whether the record that an item of the log names may have been forgotten.
