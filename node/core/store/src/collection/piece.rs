@@ -373,6 +373,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) ends_only_seen: bool,
     /// Returns whether the feed answers for the origin of a stamp.
     pub(crate) speaks_for: &'a dyn Fn(Stamp) -> bool,
+    /// Returns whether a write may belong to a third region's transaction that the consumer has not got.
+    pub(crate) is_on_its_way: &'a dyn Fn(Stamp) -> bool,
     /// Returns whether the consumer is told of another write that is missing here, by its time alone.
     pub(crate) is_lost: &'a dyn Fn(Stamp) -> bool,
     /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
@@ -395,6 +397,8 @@ struct Taken<'a> {
     leaf: Cow<'a, [u8]>,
     live: usize,
     all: usize,
+    /// Whether a sum is sent without some of its shares.
+    is_partial: bool,
     /// Where the next piece begins.
     next: Option<Place>,
 }
@@ -406,7 +410,8 @@ impl Cut<'_> {
         let (view, is_first) = (stored.view(), *self.from == Place::default());
         let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
         // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
-        let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
+        let is_small = view.shape() == Shape::Counter && self.is_whole && !self.leaves_out_shares(head);
+        let wanted = if is_small { &Wanted::Whole } else { self.wanted };
         let (mut taken, mut is_all) = (self.take(stored, head, wanted), *wanted == Wanted::Whole);
         if stored.large.is_some() && !self.is_local && is_first && taken.next.is_none() {
             taken = self.complete_foreign(stored, head, &taken).unwrap_or(taken);
@@ -430,7 +435,7 @@ impl Cut<'_> {
         out.clear();
         out.reserve(taken.leaf.len() + USUAL_BYTES / 2);
         out.push(view.shape() as u8);
-        let extent = match (is_all, self.is_whole) {
+        let extent = match (is_all, self.is_whole && !taken.is_partial) {
             (false, true) => 0,
             (true, false) if self.is_mirrored => 5 + u8::from(taken.next.is_none()),
             (true, false) => 1,
@@ -520,13 +525,26 @@ impl Cut<'_> {
         head.lacks.covers(member.stamp) && !member.has_write(self.speaks_for)
     }
 
+    /// Returns whether sums are sent without the increments that are on their way from a third region.
+    ///
+    /// Region A moves an amount between two counters. Region B adds to the second one, and its link to C is faster. With
+    /// the share of A, readers in C would get half of that transaction.
+    #[inline]
+    fn leaves_out_shares(&self, head: &Head) -> bool {
+        matches!(self.wanted, Wanted::Recent { .. })
+            && !self.wanted.has(head.born)
+            && head.latest.0.len() > 1
+            && head.latest.iter().any(self.is_on_its_way)
+    }
+
     fn take<'s>(&self, stored: Stored<'s>, head: &Head, wanted: &Wanted) -> Taken<'s> {
         if matches!(wanted, Wanted::Whole) && self.is_whole && stored.large.is_none() {
             let (leaf, live) = (stored.leaf().0, stored.view().len());
             let all = live + stored.removed();
-            return Taken { leaf: if all > 0 { leaf.into() } else { Cow::default() }, live, all, next: None };
+            return Taken { leaf: if all > 0 { leaf.into() } else { Cow::default() }, live, all, ..Taken::default() };
         }
         let (mut leaf, mut taken, mut looks) = (Vec::with_capacity(USUAL_BYTES), Taken::default(), 0);
+        let since = self.leaves_out_shares(head).then(|| wanted.start(head).0);
         let take = |mut members: Unpacking<'_>| {
             loop {
                 if let Wanted::Recent { from, .. } = wanted {
@@ -534,7 +552,15 @@ impl Cut<'_> {
                 }
                 let Some(member) = members.next() else { break };
                 looks += 1;
-                if wanted.has_any(member) && (self.is_whole || !self.is_fragment(head, member)) {
+                if !wanted.has_any(member) || !self.is_whole && self.is_fragment(head, member) {
+                    continue;
+                }
+                let rest = since.and_then(|since| Tally::without_shares(member, since, self.is_on_its_way));
+                let written = rest.as_ref().and_then(|rest| rest.write(stored.shape()));
+                let rest_of_member =
+                    written.as_ref().map(|it| it.member(&member.name)).filter(|it| wanted.has(it.stamp));
+                taken.is_partial |= rest.is_some();
+                if let Some(member) = if rest.is_some() { rest_of_member } else { Some(member) } {
                     leaf::append(&mut leaf, &member);
                     (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
                 }

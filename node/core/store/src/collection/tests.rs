@@ -46,6 +46,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             is_concerned: true,
             ends_only_seen: false,
             regions: u64::MAX,
+            is_on_its_way: &|_| false,
             is_lost: &|_| true,
             knows_forgotten: false,
             is_local: false,

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use clock::{Incarnation, Now, Origin, RegionId, Time};
+use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::{Scope, Vocabulary, pieces::Jobs, relay::Relay, watermarks::Cover};
@@ -89,6 +89,17 @@ impl Context<'_> {
         let region = origin.region();
         self.carries(origin, Some(slot))
             && (self.is_in_scope(origin) || region == self.consumer.region() || self.matrix.has_left(region))
+    }
+
+    /// Returns whether a write may belong to a third region's transaction that is still on its way to the consumer.
+    #[inline]
+    pub(super) fn is_on_its_way(&self, stripe: &Stripe, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+        let time = time.min(stripe.table(slot).joint);
+        self.other_region().is_some_and(|region| region != origin.region())
+            && !self.is_in_scope(origin)
+            // The frontier would not do: it has passed a region that returns.
+            && time > self.matrix.reported(self.consumer).map_or(Time::ZERO, |row| row.at(origin))
+            && !self.answers_for(origin, slot)
     }
 
     /// Returns whether the consumer copies this node within its region.

@@ -233,6 +233,7 @@ impl Context<'_> {
             // To an older node the same bit says that the floors end none of its region's writes.
             ends_only_seen: !has_forgotten_early && (self.vocabulary == Vocabulary::All || !knows_consumer()),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
+            is_on_its_way: &|stamp| self.vocabulary == Vocabulary::All && self.is_on_its_way(stripe, slot, stamp),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast
                 && head.lost <= stripe.knowledge.floor_parts(slot).lost(),

@@ -63,6 +63,8 @@ pub(crate) struct SlotTable {
     pub(crate) differs_until: Time,
     /// The same for the stamp of the latest eviction. A snapshot may miss evictions.
     pub(crate) evicted: Stamp,
+    /// The latest write that has arrived together with one to another key. Later writes belong to no transaction.
+    pub(crate) joint: Time,
     /// How many of the entries are values.
     pub(crate) values: u32,
     /// How many of these are in other databases than the first.
@@ -86,6 +88,7 @@ impl SlotTable {
             flushed: Time::ZERO,
             differs_until: Time::ZERO,
             evicted: Stamp::ZERO,
+            joint: Time::ZERO,
             has_early_drops: false,
         }
     }

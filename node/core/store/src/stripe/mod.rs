@@ -547,7 +547,7 @@ impl Stripe {
     }
 
     #[inline]
-    pub(super) fn table_mut(&mut self, slot: Slot) -> &mut SlotTable {
+    pub(crate) fn table_mut(&mut self, slot: Slot) -> &mut SlotTable {
         &mut self.tables[self.slots.index(slot)]
     }
 

@@ -99,7 +99,7 @@ impl Stripe {
         for slot in self.slots_ahead(horizon) {
             self.drop_fills(slot);
             let table = self.table_mut(slot);
-            (table.differs_until, table.evicted) = (Time::ZERO, Stamp::ZERO);
+            (table.differs_until, table.joint, table.evicted) = (Time::ZERO, Time::ZERO, Stamp::ZERO);
         }
     }
 

@@ -405,6 +405,17 @@ impl<'a> Tally<'a> {
         self.shares.retain(|share| !(is_idle(share) && has_forgotten(share.last)));
     }
 
+    /// Returns the tally of a member without the shares whose latest write `is_left_out`; `None` if it keeps all. It does
+    /// if it may have been drained `since` a time: the later state of a share also says what a drain has ended.
+    pub(super) fn without_shares(member: Member<'a>, since: Time, is_left_out: impl Fn(Stamp) -> bool) -> Option<Self> {
+        let mut tally = Self::of(Some(member));
+        let is_emptied = |share: &&Share<'_>| share.cells.starts().next() != Some(share.first);
+        let bound = tally.base.filter(Base::is_bound).map(|base| base.stamp);
+        let drained = tally.shares.iter().filter(is_emptied).map(Share::oldest).chain(bound).max();
+        let left_out = tally.shares.extract_if(.., |share| !share.is_touched() && is_left_out(share.last)).count();
+        (left_out > 0 && drained.is_none_or(|drained| drained.time < since)).then_some(tally)
+    }
+
     /// Returns the same member for a node that does not know of taking; `None` if nothing is taken. A removal
     /// ends all up to the latest state that is taken.
     pub(super) fn without_taken(mut self, shape: Shape) -> Option<Written> {

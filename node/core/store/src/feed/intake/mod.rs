@@ -201,6 +201,9 @@ impl Intake {
         if !self.deletes.is_empty() {
             self.apply_deletes_of(&mut stripe, items, now)?;
         }
+        if items.len() > 1 {
+            note_joint(&mut stripe, items);
+        }
         let (mut has_named_all, mut traced) = (false, None);
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
@@ -410,6 +413,17 @@ impl Intake {
             Outcome::Applied => self.tally.applied += 1,
             Outcome::Stale => self.tally.stale += 1,
             Outcome::Refused => self.tally.refused += 1,
+        }
+    }
+}
+
+/// Notes the writes that arrive together with one to another key of their slot.
+fn note_joint(stripe: &mut Stripe, items: &[FeedItem<'_>]) {
+    let writes = items.iter().filter_map(|item| Some((item.slot()?, item.key()?, item.stamp()?)));
+    for ((slot, key, one), (next_slot, next_key, other)) in writes.clone().zip(writes.skip(1)) {
+        if slot == next_slot && key != next_key {
+            let table = stripe.table_mut(slot);
+            table.joint = table.joint.max(one.max(other).time);
         }
     }
 }

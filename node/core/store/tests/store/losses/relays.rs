@@ -1,8 +1,9 @@
 //! What a region passes on for a third one arrives completely, and hides nothing that is later.
 
 use node_store::{EvictionPolicy, Store};
+use proptest::{collection::vec, prelude::proptest};
 
-use super::{Link, ask, evict, forget_early, members, node, replica_among, replica_of, run, send_all, settle};
+use super::{Link, ask, evict, forget_early, links, members, node, replica_among, replica_of, run, send_all, settle};
 use crate::support::{
     at_ms,
     nodes::{settle_and_ask, transact},
@@ -346,4 +347,57 @@ fn removal_that_a_relay_has_got_as_a_trace_ends_the_member_behind_it() {
     Link::new(us, eu, 31).flow(31);
     relay(eu, asia, us, 40).flow(40);
     assert_eq!(members(asia, 40), ["old"]);
+}
+
+/// The commands that add to an account, and read it.
+const ACCOUNTS: [[&str; 2]; 4] = [
+    ["INCRBY {t}a #", "GET {t}a"],
+    ["INCRBY {t}b #", "GET {t}b"],
+    ["HINCRBY {t}c sum #", "HGET {t}c sum"],
+    ["ZINCRBY {t}d # sum", "ZSCORE {t}d sum"],
+];
+
+proptest! {
+    #[test]
+    fn transfers_of_all_regions_arrive_whole_whichever_link_is_fastest(
+        steps in vec((0..10_usize, 0..ACCOUNTS.len(), 1..ACCOUNTS.len()), 1..40),
+    ) {
+        let regions = [1, 2, 3].map(|id| node(id, 3, 1_000));
+        settle(&regions.each_ref(), 0);
+        let replica = replica_among(&regions[0], 3);
+        let mut links = links(&regions.each_ref(), 2);
+        links.push(Link::new(&regions[0], &replica, 2));
+        for ((what, from, further), ms) in steps.into_iter().zip(3..) {
+            if let Some(link) = links.get_mut(what) {
+                let to = link.to;
+                let read = |[_, read]: [&str; 2]| run(to, read, ms).concat().parse().unwrap_or(0);
+                let look = || assert_eq!(ACCOUNTS.map(read).iter().sum::<i64>(), 0);
+                while !link.step(at_ms(ms), 1, look) {}
+                link.report(ms);
+            } else {
+                let add = |account: usize, amount: String| ACCOUNTS[account % ACCOUNTS.len()][0].replace('#', &amount);
+                transact(&regions[what % 3], &[&add(from, format!("-{ms}")), &add(from + further, ms.to_string())], ms);
+            }
+        }
+    }
+}
+
+#[test]
+fn transfer_leaves_out_the_increments_of_a_third_region_without_a_scan() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 100));
+    run(us, "MSET {t}a 0 {t}b 0 {t}c 0", 1);
+    settle(&[us, eu, asia], 2);
+    let (mut first, mut second) = (Link::new(us, asia, 10), Link::new(asia, eu, 10));
+    second.flow(10);
+    let scanned = second.feed.slots_scanned();
+    for ms in 11..14 {
+        transact(us, &["DECR {t}a", "INCR {t}b"], ms);
+        first.flow(ms);
+        transact(asia, &["DECRBY {t}b 10", "INCRBY {t}c 10"], ms);
+        second.flow(ms);
+    }
+    assert_eq!(run(eu, "MGET {t}a {t}b {t}c", 14), ["0", "-30", "30"]);
+    assert_eq!(second.feed.slots_scanned(), scanned);
+    send_all(us, eu, 15);
+    assert_eq!(run(eu, "MGET {t}a {t}b {t}c", 15), ["-3", "-27", "30"]);
 }
