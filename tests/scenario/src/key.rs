@@ -39,8 +39,8 @@ pub enum Kind {
     Bystander(ValueId),
     /// A value whose expiry one region extends all the time.
     Session(RegionIndex),
-    /// One of [`SET`] accounts, among which one region moves money.
-    Account(RegionIndex, u8),
+    /// One of [`SET`] accounts, among which one region moves money, or all regions do.
+    Account(Option<RegionIndex>, u8),
     /// One of [`SET`] registers, of which each transaction writes two.
     Piece(u8),
     /// A cached row, which readers fill.
@@ -180,7 +180,8 @@ impl fmt::Display for Kind {
             Self::Expiring => f.write_str("fading"),
             Self::Bystander(value) => write!(f, "bystander:{value}"),
             Self::Session(region) => write!(f, "session:{}", region.0),
-            Self::Account(region, index) => write!(f, "account:{}:{index}", region.0),
+            Self::Account(Some(region), index) => write!(f, "account:{}:{index}", region.0),
+            Self::Account(None, index) => write!(f, "account:all:{index}"),
             Self::Piece(index) => write!(f, "piece:{index}"),
             Self::Row => f.write_str("row"),
             Self::Tracked(region) => write!(f, "tracked:{}", region.0),

@@ -36,7 +36,8 @@ pub(crate) struct Journal {
 impl Journal {
     /// Creates the journal of a load in this many regions.
     pub(crate) fn new(load: Load, regions: u8, watch: Option<Watch>) -> Self {
-        let firsts = (0..regions).map(|home| load.accounts(RegionIndex(home))).chain(load.pieces());
+        let homes = (0..regions).map(|home| Some(RegionIndex(home))).chain((load.mix.exchange > 0).then_some(None));
+        let firsts = homes.map(|home| load.accounts(home)).chain(load.pieces());
         let sets = firsts.map(|first| (first, first.set().into_iter().map(stored).collect())).collect();
         Self {
             load,

@@ -40,6 +40,7 @@ pub(super) enum Feature {
     Streams,
     Fields,
     Patterns,
+    Exchange,
 }
 
 /// How many bystanders each client writes before its first step.
@@ -77,6 +78,10 @@ impl<D: Door> Client<D> {
             Feature::Streams => self.on_stream().await,
             Feature::Fields => self.on_fields().await,
             Feature::Patterns => self.on_pattern().await,
+            Feature::Exchange => {
+                let is_read = self.random.random_ratio(1, 3);
+                self.use_accounts(self.load.accounts(None), is_read).await;
+            }
         }
     }
 
@@ -172,7 +177,11 @@ impl<D: Door> Client<D> {
     async fn on_accounts(&mut self) {
         let is_read = self.random.random_ratio(1, 3);
         let home = self.elsewhere().filter(|_| is_read && self.random.random_ratio(2, 3)).unwrap_or(self.seat.region);
-        let first = self.load.accounts(home);
+        self.use_accounts(self.load.accounts(Some(home)), is_read).await;
+    }
+
+    /// Reads a set of accounts, or moves money between two of them.
+    async fn use_accounts(&mut self, first: Key, is_read: bool) {
         if is_read {
             return self.view(first).await;
         }

@@ -164,6 +164,8 @@ pub struct Mix {
     pub fields: u16,
     /// A step with a bitmap, a log, a HyperLogLog, a buffer that is drained, or the window of a rate limiter.
     pub patterns: u16,
+    /// As `transfer`, among accounts that all regions share.
+    pub exchange: u16,
 }
 
 impl Default for Mix {
@@ -188,12 +190,13 @@ impl Default for Mix {
             streams: 12,
             fields: 12,
             patterns: 12,
+            exchange: 8,
         }
     }
 }
 
 impl Mix {
-    const fn weights(&self) -> [(u16, Feature); 19] {
+    const fn weights(&self) -> [(u16, Feature); 20] {
         [
             (self.set, Feature::Set),
             (self.setex, Feature::Setex),
@@ -214,6 +217,7 @@ impl Mix {
             (self.streams, Feature::Streams),
             (self.fields, Feature::Fields),
             (self.patterns, Feature::Patterns),
+            (self.exchange, Feature::Exchange),
         ]
     }
 
@@ -303,9 +307,10 @@ impl Load {
         rules.into_iter().map(|(prefix, more, rule)| (format!("{}{more}", prefix.text()), rule)).collect()
     }
 
-    /// Returns the first of a region's accounts.
-    pub fn accounts(&self, home: RegionIndex) -> Key {
-        Key { database: Key::DATABASES - 1, ..Key::new(Kind::Account(home, 0), u32::from(home.0) % self.keys) }
+    /// Returns the first of a region's accounts, or of those that all regions share.
+    pub fn accounts(&self, home: Option<RegionIndex>) -> Key {
+        let number = home.map_or(0, |home| u32::from(home.0) % self.keys);
+        Key { database: Key::DATABASES - 1, ..Key::new(Kind::Account(home, 0), number) }
     }
 
     /// Returns the first key of each set of pieces.

@@ -4,9 +4,10 @@
 //! and in other regions, while they follow and while they catch up. The oracle judges each [`View`], and the final
 //! state of each node.
 //!
-//! - **Accounts** begin at zero and only exchange money, so their sum is zero. That holds while they have one line of
-//!   writes. A transfer that was lost with its primary and returns later, or a flush from another region, is merged
-//!   key by key, and ends the proof.
+//! - **Accounts** begin at zero and only exchange money, so their sum is zero. That holds while each region that
+//!   writes them has one line of writes. A transfer that was lost with its primary and returns later, or a flush from another region, is merged
+//!   key by key, and ends the proof. So does a transfer among shared accounts before the first link, or beside an older
+//!   version.
 //! - **Pieces** have no such limit. A view that shows one write of a transaction shows the other too, or a value that
 //!   is not certainly older.
 
@@ -55,14 +56,16 @@ fn last_views<'a>(history: &'a History, order: &Order<'a>) -> Vec<View> {
 }
 
 /// Returns from when on the accounts may have more than one line of writes.
-fn end_of_sum(history: &History, order: &Order<'_>, key: Key, home: RegionIndex) -> Option<Duration> {
+fn end_of_sum(history: &History, order: &Order<'_>, key: Key, home: Option<RegionIndex>) -> Option<Duration> {
     let forks = |one: &&&Operation| {
-        let is_abroad = one.action == Action::Flush && one.region != home;
-        one.may_be_done() && (is_abroad || history.may_be_lost(one.region, one.called, one.returned))
+        let is_abroad = one.action == Action::Flush && Some(one.region) != home;
+        let is_plain = home.is_none() && !history.merges_patterns(one);
+        one.may_be_done() && (is_abroad || is_plain || history.may_be_lost(one.region, one.called, one.returned))
     };
     let forks = key.set().into_iter().flat_map(|key| order.operations(key).iter().filter(forks));
     // A region that lost its memory begins again from whatever it is sent.
-    let losses = history.losses.iter().filter(|loss| loss.region == home && loss.whole).map(|loss| loss.from);
+    let losses = history.losses.iter().filter(|loss| loss.whole && home.is_none_or(|home| loss.region == home));
+    let losses = losses.map(|loss| loss.from);
     forks.map(|one| one.called).chain(losses).min()
 }
 
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_wrong_sum_is_found_until_a_transfer_may_be_lost() {
-        let mut scribe = HistoryBuilder { key: Key::new(Kind::Account(HERE, 0), 0), ..HistoryBuilder::default() };
+        let mut scribe = HistoryBuilder { key: Key::new(Kind::Account(Some(HERE), 0), 0), ..HistoryBuilder::default() };
         scribe.note(HERE, 0..1, Action::Transfer, Outcome::Done);
         scribe.view(10, [Some(-5), Some(5), None, None].map(|number| number.map(Found::Number)));
         assert_eq!(scribe.complaints(judge), 0);

@@ -248,6 +248,7 @@ impl Process {
             let own = names::slot(key.number);
             let concerns = |item: &FeedItem<'_>| match item {
                 FeedItem::Record { slot, record } => *slot == own && names.iter().any(|name| name == record.key),
+                FeedItem::Piece { slot, piece } => *slot == own && names.iter().any(|name| name == piece.key),
                 FeedItem::SlotEnd { slot, .. } => *slot == own,
                 _ => false,
             };

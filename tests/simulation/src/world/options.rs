@@ -28,6 +28,8 @@ pub struct WorldOptions {
     pub has_fields: bool,
     /// Whether it also has bitmaps, logs, HyperLogLogs, buffers and rate limiters.
     pub has_patterns: bool,
+    /// Whether all regions move money among the same accounts.
+    pub has_exchanges: bool,
     /// Whether clients also use keys with a home. All regions then stay, and none is short of memory.
     pub has_homes: bool,
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
@@ -80,13 +82,14 @@ type Kind = (&'static str, fn(u64) -> WorldOptions);
 
 impl WorldOptions {
     /// The kinds of worlds that sweeps run.
-    pub const KINDS: [Kind; 15] = [
+    pub const KINDS: [Kind; 16] = [
         ("calm", |seed| Self::new(seed, false)),
         ("stormy", |seed| Self::new(seed, true)),
         ("collections", Self::with_collections),
         ("streams", Self::with_streams),
         ("fields", Self::with_fields),
         ("patterns", Self::with_patterns),
+        ("exchanges", Self::with_exchanges),
         ("homes", Self::with_homes),
         ("warm", Self::with_warm_restarts),
         ("linked", Self::with_linked_restarts),
@@ -125,6 +128,7 @@ impl WorldOptions {
             has_streams: false,
             has_fields: false,
             has_patterns: false,
+            has_exchanges: false,
             has_homes: false,
             is_cramped: false,
             has_warm_restarts: false,
@@ -176,6 +180,19 @@ impl WorldOptions {
             _ => Self::with_overtaking(seed),
         };
         Self { has_patterns: true, ..other }
+    }
+
+    /// Returns the options of a world with exchanges. The seed decides of which other kind it is.
+    pub const fn with_exchanges(seed: u64) -> Self {
+        let other = match seed % 11 {
+            0..4 => Self::new(seed, !seed.is_multiple_of(11)),
+            4..7 => Self::with_collections(seed),
+            7 => Self::with_pressure(seed),
+            8 => Self::with_linked_restarts(seed),
+            9 => Self::with_snapshots(seed),
+            _ => Self::with_overtaking(seed),
+        };
+        Self { has_exchanges: true, ..other }
     }
 
     /// Returns the options of a world with homes. The seed decides of which other kind it is.

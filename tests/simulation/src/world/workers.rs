@@ -112,10 +112,11 @@ impl Door for Hatch {
     }
 }
 
-/// The weights of streams, fields and patterns in the worlds that have them.
+/// The weights of streams, fields, patterns and exchanges in the worlds that have them.
 const STREAMS: u16 = 150;
 const FIELDS: u16 = 200;
 const PATTERNS: u16 = 150;
+const EXCHANGES: u16 = 60;
 
 /// Returns the load of a world. Some features change the paths that all keys take, or leave little to lose, so only
 /// some worlds have them.
@@ -125,6 +126,7 @@ pub(super) fn draw_load(random: &mut Pcg64Mcg, options: &WorldOptions) -> Load {
     let streams = if options.has_streams { STREAMS } else { 0 };
     let fields = if options.has_fields { FIELDS } else { 0 };
     let patterns = if options.has_patterns { PATTERNS } else { 0 };
+    let exchange = if options.has_exchanges { EXCHANGES } else { 0 };
     let (flushdb, flushall) = [(0, 0), (0, 0), (0, 0), (1, 0), (1, 0), (1, 1)][random.random_range(0..6)];
     let (fill, reach) =
         [(0, 0), (usual.fill, 0), (usual.fill, usual.reach), (usual.fill, usual.reach)][random.random_range(0..4)];
@@ -136,7 +138,7 @@ pub(super) fn draw_load(random: &mut Pcg64Mcg, options: &WorldOptions) -> Load {
         session: Duration::from_millis(1_500).max(Duration::from_millis(500) * pace),
         wait: Duration::from_secs(3),
         flushed: random.random_ratio(3, 4).into(),
-        mix: Mix { flushdb, flushall, fill, reach, members, streams, fields, patterns, ..usual },
+        mix: Mix { flushdb, flushall, fill, reach, members, streams, fields, patterns, exchange, ..usual },
         typed,
         patience: Duration::from_millis(100),
         hold: Duration::from_millis([0, 200][random.random_range(0..2)]),

@@ -22,6 +22,8 @@ const SEEDS_WITH_STREAMS: u64 = 12;
 const SEEDS_WITH_FIELDS: u64 = 16;
 /// How many worlds with patterns one run has.
 const SEEDS_WITH_PATTERNS: u64 = 16;
+/// How many worlds with exchanges one run has.
+const SEEDS_WITH_EXCHANGES: u64 = 22;
 /// How many worlds with homes one run has.
 const SEEDS_WITH_HOMES: u64 = 28;
 /// How many worlds with busy feeds one run has.
@@ -48,6 +50,7 @@ const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
 const ONCE_FAILED_WITH_PATTERNS: &str = include_str!("../../../seeds/patterns.txt");
+const ONCE_FAILED_WITH_EXCHANGES: &str = include_str!("../../../seeds/exchanges.txt");
 const ONCE_FAILED_WITH_HOMES: &str = include_str!("../../../seeds/homes.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../../seeds/streams.txt");
 const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt");
@@ -221,6 +224,14 @@ fn regions_keep_their_promises_with_patterns() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_exchanges() {
+    for seed in Seeds::choose(ONCE_FAILED_WITH_EXCHANGES, SEEDS_WITH_EXCHANGES).all() {
+        let options = WorldOptions::with_exchanges(seed);
+        World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+    }
+}
+
+#[test]
 fn regions_keep_their_promises_with_newcomers() {
     for line in ONCE_FAILED_WITH_NEWCOMERS.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split(' ');
@@ -327,6 +338,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let _ = world.run();
     let (seed, test) = match options {
         WorldOptions { seed, has_elections: true, .. } => (seed, "with_elections"),
+        WorldOptions { seed, has_exchanges: true, .. } => (seed, "with_exchanges"),
         WorldOptions { seed, has_sections: true, .. } => (seed, "with_sections"),
         WorldOptions { seed, is_busy: true, .. } => (seed, "with_busy_feeds"),
         WorldOptions { seed, has_homes: true, .. } => (seed, "with_homes"),
