@@ -20,7 +20,7 @@ impl Collection {
         self.note_clearing(piece, facts, merged);
         self.break_rules(piece, facts);
         self.end_if_expired(piece, facts, merged);
-        self.merge_shape(piece);
+        self.merge_shape(piece, facts);
         self.merge_expiry(piece, facts, merged);
     }
 
@@ -91,7 +91,7 @@ impl Collection {
     }
 
     /// Merges the shape, and what has ended.
-    fn merge_shape(&mut self, piece: &Content<'_>) {
+    fn merge_shape(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
             // A write stays: a client patches a counter, and the counter's last write becomes the base. That write must
@@ -108,7 +108,10 @@ impl Collection {
         let head = &mut self.head;
         (head.top, head.named) = (top.max(sent.top), head.named.max(sent.named));
         head.resent = head.resent.max(sent.resent);
-        if sent.base > head.cleared && piece.shape == self.members.shape {
+        // A write stays: a string is deleted and patched again, and an older piece is repeated. If its base counted as
+        // missing, the new string would be hidden.
+        let has_ended = || sent.top <= head.gone && head.gone < head.born && facts.has_seen(sent.top);
+        if sent.base > head.cleared && piece.shape == self.members.shape && (head.is_partial() || !has_ended()) {
             head.base = head.base.max(sent.base);
         }
         head.is_anew |= sent.is_anew && sent.cleared == head.cleared;
@@ -156,9 +159,8 @@ impl Collection {
         }
         self.head.extended = sent.extended;
         self.head.give_expiry(sent.expiry_stamp, sent.expiry);
-        if self.head.note(theirs) {
-            merged.note(theirs);
-        }
+        self.head.note(theirs);
+        merged.note(theirs);
     }
 
     /// Merges the [kept](Head::kept) expiry by the same rules.
@@ -168,6 +170,8 @@ impl Collection {
             self.may_have_ended_here(theirs, facts) && (self.head.born > theirs || !self.is_floor_known(piece, facts))
         };
         if theirs > ours && !has_ended() {
+            // Agreement: a remainder has a later write of that origin, so no new stamp tells the mirrors.
+            merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO && self.head.latest.covers(theirs);
             self.head.kept = piece.head.kept;
         } else if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
             merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO;
