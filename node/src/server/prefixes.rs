@@ -60,6 +60,7 @@ impl Server {
         let home = table.as_ref().and_then(|table| table.of_rule(&home_rule(prefix).keys));
         let title = home.filter(|home| home.standing == Standing::Here).and_then(|home| home.title.as_ref());
         Rule {
+            has_home: prefix.home.is_some(),
             deposed: title
                 .map(|title| known.clone().filter_map(|(name, id)| Some((id, *title.deposed.get(name)?))).collect()),
             reach: match prefix.reach {

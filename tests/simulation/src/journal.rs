@@ -31,6 +31,8 @@ pub(crate) struct Journal {
     pub(crate) cut_short: RefCell<BTreeSet<Origin>>,
     /// Whether no region waits for the replicas of another. Few worlds are long enough to end that wait by themselves.
     pub(crate) skips_replicas: bool,
+    /// Whether clients also use keys with a home.
+    pub(crate) has_homes: bool,
 }
 
 impl Journal {
@@ -49,6 +51,7 @@ impl Journal {
             watch,
             cut_short: RefCell::default(),
             skips_replicas: false,
+            has_homes: false,
         }
     }
 }

@@ -57,6 +57,10 @@ fn last_views<'a>(history: &'a History, order: &Order<'a>) -> Vec<View> {
 
 /// Returns from when on the accounts may have more than one line of writes.
 fn end_of_sum(history: &History, order: &Order<'_>, key: Key, home: Option<RegionIndex>) -> Option<Duration> {
+    if home.is_none() && history.forgets_early {
+        // A slot that has forgotten early is not scanned for the creation of an account.
+        return Some(Duration::ZERO);
+    }
     let forks = |one: &&&Operation| {
         let is_abroad = one.action == Action::Flush && Some(one.region) != home;
         let is_plain = home.is_none() && !history.merges_patterns(one);

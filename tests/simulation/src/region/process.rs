@@ -20,7 +20,7 @@ use node_cluster::{
     sequencer::{RequestId, WorkId},
 };
 use node_protocol::{resp::Value, slot::Slot};
-use node_store::{Counters, Prefixes, Store, StoreOptions};
+use node_store::{Counters, Prefixes, Rule, Store, StoreOptions};
 
 use super::{
     Load, Make,
@@ -367,7 +367,9 @@ fn store(make: &Make) -> Store {
     if let Load::Mixed { journal, .. } = &make.load
         && make.broken != Some(Broken::IgnoresReach)
     {
-        store.set_prefixes(Prefixes { rules: journal.load.rules().into_iter().collect(), checksum: 0 });
+        let homed = ("homed:".to_owned(), Rule { has_home: true, hold: Duration::ZERO, ..Rule::DEFAULT });
+        let rules = journal.load.rules().into_iter().chain(journal.has_homes.then_some(homed)).collect();
+        store.set_prefixes(Prefixes { rules, checksum: 0 });
     }
     store
 }

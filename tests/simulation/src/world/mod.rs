@@ -272,8 +272,11 @@ impl World {
         load.mix.flushall = if options.is_strained || options.has_homes { 0 } else { load.mix.flushall };
         // A stale successor would take evictions for deletes.
         let skips_replicas = options.seed % 17 < 8 && !(pressed.0 < count.into() && pressed.1.evicts());
-        let journal =
-            Rc::new(Journal { skips_replicas, ..Journal::new(load, count, options.watched.and_then(Watch::new)) });
+        let journal = Rc::new(Journal {
+            has_homes: options.has_homes,
+            skips_replicas,
+            ..Journal::new(load, count, options.watched.and_then(Watch::new))
+        });
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped || options.has_homes;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let plan = if options.has_newcomer && !stays { plan.with_newcomer(options.seed) } else { plan };

@@ -95,10 +95,12 @@ impl Context<'_> {
     #[inline]
     pub(super) fn is_on_its_way(&self, stripe: &Stripe, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
         let time = time.min(stripe.table(slot).joint);
+        // The frontier would not do: it has passed a region that returns. A consumer reports the end of time until it
+        // knows that it shares slots with the origin.
+        let reported = || self.matrix.reported(self.consumer).map(|row| row.at(origin));
         self.other_region().is_some_and(|region| region != origin.region())
             && !self.is_in_scope(origin)
-            // The frontier would not do: it has passed a region that returns.
-            && time > self.matrix.reported(self.consumer).map_or(Time::ZERO, |row| row.at(origin))
+            && time > reported().filter(|time| *time < Time::MAX).unwrap_or_default()
             && !self.answers_for(origin, slot)
     }
 

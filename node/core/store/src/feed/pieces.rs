@@ -224,6 +224,9 @@ impl Context<'_> {
     ) -> (usize, bool) {
         let has_forgotten_early = stripe.knowledge.has_forgotten_early_of(slot, entry.key(), head.gone);
         let knows_consumer = || stripe.knowledge.known_of(slot, self.consumer.region()) > Time::ZERO;
+        // A home moves, and a client gets an id from the new one. Without the share of the former home, the client's
+        // region would have the write and serve a lower id.
+        let may_leave_out = || self.vocabulary == Vocabulary::All && !stripe.prefixes.rule(entry.key()).has_home;
         let cut = Cut {
             wanted: &job.wanted,
             from: &job.next,
@@ -233,7 +236,7 @@ impl Context<'_> {
             // To an older node the same bit says that the floors end none of its region's writes.
             ends_only_seen: !has_forgotten_early && (self.vocabulary == Vocabulary::All || !knows_consumer()),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
-            is_on_its_way: &|stamp| self.vocabulary == Vocabulary::All && self.is_on_its_way(stripe, slot, stamp),
+            is_on_its_way: &|stamp| self.is_on_its_way(stripe, slot, stamp) && may_leave_out(),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast
                 && head.lost <= stripe.knowledge.floor_parts(slot).lost(),

@@ -9,7 +9,7 @@
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
 //! - A collection that is sent whole again may hold a recent write of a third region. A scan brings the rest of that
 //!   change. It also brings the traces that belong to a remainder.
-//! - So may the piece for a client's write. It leaves out such increments, and anything else needs a scan.
+//! - So may the piece for a client's write. It leaves out such increments, but a creation needs a scan.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
 //!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
@@ -29,7 +29,7 @@ use super::{
     lane::Lane,
 };
 use crate::{
-    collection::{Head, Shape, Stored},
+    collection::{Head, Stored},
     limits::{
         FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
     },
@@ -222,8 +222,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             || self.context.relay.gaps_in(self.stripe, slot, entry, |it| it.time > self.seen.at(slot, it.origin)) != 0
     }
 
-    /// Returns whether the piece for a client's write has a third region's creation or later change, which may belong to
-    /// a transaction that the consumer has not got. A piece can only leave out increments.
+    /// Returns whether the piece for a client's write names a third region's creation, or is itself one and has a third
+    /// region's writes. These may belong to a transaction that the consumer has not got.
     fn would_overtake(&self, slot: Slot, stored: &Stored<'_>, stamp: Stamp) -> bool {
         let (stripe, table) = (self.stripe, self.stripe.table(slot));
         // A large slot is too costly to scan for each write. So is one that has forgotten early: it may be sent whole.
@@ -232,10 +232,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             return false;
         }
         let head = stored.head();
-        let is_sent = |write: &Stamp| stamp <= head.born || *write > stamp && stored.shape() != Shape::Counter;
         let is_unseen =
             |it: Stamp| self.context.is_on_its_way(stripe, slot, it) && it.time > self.seen.at(slot, it.origin);
-        stamp != head.resent && head.latest.iter().filter(is_sent).chain([head.named]).any(is_unseen)
+        stamp != head.resent && (is_unseen(head.named) || stamp <= head.born && head.latest.iter().any(is_unseen))
     }
 
     /// Returns whether a collection that is sent again may bring a part of a third region's change.

@@ -49,6 +49,8 @@ pub struct Rule {
     pub election: Duration,
     /// Whether values may be evicted.
     pub is_evictable: bool,
+    /// Whether the keys have a home, so that each write follows all earlier ones.
+    pub has_home: bool,
     /// At a home that was moved by force: the regions whose writes after a time are undone.
     pub deposed: Option<Vec<(RegionId, Time)>>,
 }
@@ -63,6 +65,7 @@ impl Rule {
         ships_fills: false,
         election: Duration::ZERO,
         is_evictable: true,
+        has_home: false,
         deposed: None,
     };
 
