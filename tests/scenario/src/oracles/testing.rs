@@ -228,7 +228,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.key = Key::new(Kind::Session(HERE), 0);
     scribe.set_for(HERE, 0..1, 23, 1_000);
     scribe.ends([Some(23), Some(23)]);
-    scribe.key = Key::new(Kind::Account(HERE, 0), 0);
+    scribe.key = Key::new(Kind::Account(Some(HERE), 0), 0);
     scribe.view(5, [Some(Found::Number(-1)), Some(Found::Number(1)), None, None]);
     scribe.id(HERE, 0..1, 1);
     scribe.key = Key::new(Kind::Tracked(HERE), 0);
