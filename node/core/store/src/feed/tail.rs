@@ -31,7 +31,8 @@ use super::{
 use crate::{
     collection::{Head, Stored},
     limits::{
-        FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
+        FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, PIECE_MEMBERS, RUN_BYTES_MAX, RUN_KEYS_MAX,
+        SCAN_ENTRIES_PER_HOLD,
     },
     memory::{Entry, Item, LogPosition, Subject},
     progress::{SeenTable, Trace, Traces},
@@ -228,7 +229,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let (stripe, table) = (self.stripe, self.stripe.table(slot));
         // A large slot is too costly to scan for each write. So is one that has forgotten early: it may be sent whole.
         let is_cheap = (2..SCAN_ENTRIES_PER_HOLD).contains(&table.len()) && !stripe.knowledge.has_forgotten_early(slot);
-        if !is_cheap || stamp.origin != stripe.origin() {
+        // A large collection would cross the ocean twice, and does not arrive at once anyway.
+        if !is_cheap || stamp.origin != stripe.origin() || stored.view().len() > PIECE_MEMBERS {
             return false;
         }
         let head = stored.head();
