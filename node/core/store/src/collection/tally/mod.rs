@@ -405,8 +405,8 @@ impl<'a> Tally<'a> {
         self.shares.retain(|share| !(is_idle(share) && has_forgotten(share.last)));
     }
 
-    /// Returns the tally of a member without the shares whose latest write `is_left_out`; `None` if it keeps all. It does
-    /// if it may have been drained `since` a time: the later state of a share also says what a drain has ended.
+    /// Returns the tally of a member without each share that has a latest write which `is_left_out`; `None` if all stay.
+    /// All stay after a possible drain `since` a time: the later state of a share also says what the drain has ended.
     pub(super) fn without_shares(member: Member<'a>, since: Time, is_left_out: impl Fn(Stamp) -> bool) -> Option<Self> {
         let mut tally = Self::of(Some(member));
         let is_emptied = |share: &&Share<'_>| share.cells.starts().next() != Some(share.first);
