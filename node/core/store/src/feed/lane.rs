@@ -282,6 +282,21 @@ impl Lane {
         }
     }
 
+    /// Queues the slots with writes of the consumer's `region` that a later primary there lacks, whether the claim of that
+    /// primary has arrived here or not.
+    ///
+    /// A write stays: a home restarts with less data, and this node's watermark reaches it before its own greeting comes
+    /// here. The home would count itself as filled, and give an id twice.
+    pub(super) fn queue_returned(&mut self, stripe: &Stripe, region: RegionId, seen: &SeenTable) {
+        let (heard, minima) = (stripe.knowledge.heard(), seen.minima_in(stripe.slots()));
+        let is_of_region = |origin: &Origin| origin.region() == region;
+        for origin in heard.origins().filter(is_of_region) {
+            let is_succeeded =
+                |slot| seen.origins().filter(is_of_region).any(|other| seen.at(slot, other) > seen.at(slot, origin));
+            self.queue_newer(heard, seen, &minima, origin, is_succeeded);
+        }
+    }
+
     /// Queues the slots that have seen more of an origin than the consumer knows, if it was `told` no watermark of that
     /// origin. There is none during a clone, or for a region that is not heard directly. A copy that takes over
     /// without that knowledge would doubt what it holds.

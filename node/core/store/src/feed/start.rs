@@ -30,7 +30,7 @@ impl Feed {
             feed.owned.iter().for_each(|slots| store.note_fed(consumer.region(), slots));
         }
         let matrix = store.matrix();
-        let speakers = || matrix.speakers(consumer.region()).filter(|(it, _)| it.region() != own && *it != consumer);
+        let speakers = || matrix.speakers(consumer.region()).filter(|(it, _)| *it != consumer);
         for index in 0..store.stripes() {
             let mut stripe = store.lock(index);
             stripe.log.note_reader();
@@ -40,7 +40,10 @@ impl Feed {
             if scope == Scope::Everything {
                 lane.queue_under_floor(&stripe, |_| true, &feed.seen);
             }
-            speakers().for_each(|speaker| lane.queue_stale(&stripe, speaker, &feed.seen));
+            if consumer.region() != own {
+                speakers().for_each(|speaker| lane.queue_stale(&stripe, speaker, &feed.seen));
+                lane.queue_returned(&stripe, consumer.region(), &feed.seen);
+            }
             feed.lanes.push(lane);
         }
         feed.queue_orphans(store);

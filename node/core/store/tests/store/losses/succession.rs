@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clock::Time;
+use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{Slot, SlotRange};
 use node_store::{Claim, Feed, Intake, Scope, Store};
 
@@ -137,4 +137,31 @@ fn counter_keeps_all_increments_and_begins_few_shares_through_many_failovers() {
     }
     // The head names each of five further writers. A share for each would take over twice as much.
     assert!(sizes[19] - sizes[14] <= 5 * 12, "{sizes:?}");
+}
+
+#[test]
+fn successor_gets_the_last_writes_of_its_predecessor_before_its_claim_is_known() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    let heir = &replica_among(us, 2);
+    run(us, "INCR {t}id", 1);
+    settle(&[us, eu], 2);
+    Link::new(us, heir, 4).flow(4);
+    run(us, "INCR {t}id", 10);
+    Link::new(us, eu, 11).flow(11);
+    heir.begin_incarnation(origin(1, 1), at_ms(20).wall, at_ms(20).wall);
+    // A gateway answers for a cluster.
+    let gateway = Origin::new(region(1), Incarnation::UNBORN);
+    let feed = Feed::resume(eu, Scope::Region(region(2)), gateway, heir.seen_table(at_ms(21)));
+    Link { from: eu, to: heir, feed, intake: Intake::of_region(None).sent_by(region(2)), values: 0 }.flow(21);
+    assert_eq!(run(heir, "INCR {t}id", 22), [":3"]);
+}
+
+#[test]
+fn primary_with_all_its_writes_gets_no_scan_for_those_that_follow_its_welcome() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    settle(&[us, eu], 2);
+    let (gateway, seen) = (Origin::new(region(1), Incarnation::UNBORN), us.seen_table(at_ms(5)));
+    run(us, "INCR {t}id", 10);
+    Link::new(us, eu, 11).flow(11);
+    assert_eq!(Feed::resume(eu, Scope::Region(region(2)), gateway, seen).slots_waiting(), 0);
 }
