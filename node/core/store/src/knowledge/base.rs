@@ -83,7 +83,7 @@ impl Knowledge {
     }
 
     /// Returns whether replicas may count a stamp as seen because of a former base.
-    pub(crate) fn is_under_former_base(&self, stamp: Stamp) -> bool {
+    pub(super) fn is_under_former_base(&self, stamp: Stamp) -> bool {
         stamp.time <= self.former_base
     }
 

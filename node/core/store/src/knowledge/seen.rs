@@ -57,6 +57,12 @@ impl Knowledge {
         stamp.origin == self.origin() || is_covered() || self.was_under_base(slot, stamp)
     }
 
+    /// Returns whether the feeds to mirrors may count a write as seen, and so would not send it.
+    #[inline]
+    pub(crate) fn is_old_for_mirrors(&self, slot: Slot, stamp: Stamp) -> bool {
+        !self.is_news(slot, stamp) || stamp.origin == self.origin() || self.is_under_former_base(stamp)
+    }
+
     /// Returns whether a slot has seen a stamp by the watermark of its origin. The base may also pass lost writes.
     pub(crate) fn has_origin_watermark(&self, slot: Slot, stamp: Stamp) -> bool {
         let seen = self.seen.at(slot, stamp.origin);

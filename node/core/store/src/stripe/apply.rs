@@ -129,10 +129,8 @@ impl Stripe {
         record: &Record<'_>,
         now: Time,
     ) -> Result<(), HeapFull> {
-        let is_regained = !self.knowledge.is_news(at.slot, record.stamp)
-            || record.stamp.origin == self.origin()
-            || self.knowledge.is_under_former_base(record.stamp)
-            || self.lacks.contains(at.slot, record.key);
+        let is_regained =
+            self.knowledge.is_old_for_mirrors(at.slot, record.stamp) || self.lacks.contains(at.slot, record.key);
         self.install(at, found, record, now)?;
         if let State::Value { bytes, .. } = record.state {
             self.compress_written(at, record.key, bytes);

@@ -68,7 +68,7 @@ impl Stripe {
         });
         let stored = followed.map(|()| {
             self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
-            self.note_merged(at, &merged, true, now);
+            self.note_merged(at, &merged, now);
             self.end_lack(at.slot, key);
             self.store_counter((at, handle), key, &value, &head, now).map(|()| Outcome::Applied)
         });

@@ -106,7 +106,7 @@ impl Stripe {
             self.knowledge.note_unheard(head.top.time);
         }
         self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
-        self.note_merged(at, merged, !head.is_lacking(), now);
+        self.note_merged(at, merged, now);
         self.follow_lack(arrival, head, before, merged);
         self.note_hidden(arrival, head.is_lacking(), before, merged);
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
@@ -165,14 +165,14 @@ impl Stripe {
     }
 
     /// Logs what a merge has changed.
-    pub(super) fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
-        let is_old = merged.stamps.iter().any(|[least, _]| self.knowledge.has_seen(at.slot, *least));
+    pub(super) fn note_merged(&mut self, at: Address, merged: &Merged, now: Time) {
+        let is_old = merged.stamps.iter().any(|[least, _]| self.knowledge.is_old_for_mirrors(at.slot, *least));
         for &[least, greatest] in &merged.stamps {
             for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
                 self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             }
         }
-        if is_whole && (merged.is_regained_at_once || !merged.is_copying && (merged.is_regained || is_old)) {
+        if merged.is_regained_at_once || !merged.is_copying && (merged.is_regained || is_old) {
             self.note_regained(at, now);
         }
     }

@@ -119,14 +119,14 @@ impl Collection {
 
     /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
     fn merge_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
-        self.merge_kept_expiry(piece, facts, merged);
+        self.merge_kept_expiry(piece, facts);
         let sent = &piece.head;
         let [ours, theirs] = [&self.head, sent].map(|it| it.expiry_stamp.max(it.extended));
         let order = (sent.expiry_stamp, sent.extended).cmp(&(self.head.expiry_stamp, self.head.extended));
         if order.is_eq() && piece.shape.is_string() && theirs > Stamp::ZERO && sent.expiry > self.head.expiry {
             // Agreement: two regions convert the same string, and only one knows of its latest expiry. Both expiries
             // then have the same stamp, so the later end wins.
-            (self.head.expiry, merged.is_regained) = (sent.expiry, true);
+            self.head.expiry = sent.expiry;
         }
         if order.is_lt() && theirs > Stamp::ZERO && matches!(piece.extent, Extent::Whole { to: None, .. }) {
             // Agreement: a region has lost a change of the expiry, which only this node has got.
@@ -139,7 +139,6 @@ impl Collection {
                     Some(end) => self.end_before(end, piece, merged),
                     None => self.head.end_expiry(),
                 }
-                merged.is_regained = true;
             }
             return;
         }
@@ -164,17 +163,14 @@ impl Collection {
     }
 
     /// Merges the [kept](Head::kept) expiry by the same rules.
-    fn merge_kept_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>, merged: &mut Merged) {
+    fn merge_kept_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
         let [ours, theirs] = [&self.head, &piece.head].map(|it| it.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp));
         let has_ended = || {
             self.may_have_ended_here(theirs, facts) && (self.head.born > theirs || !self.is_floor_known(piece, facts))
         };
         if theirs > ours && !has_ended() {
-            // Agreement: a remainder has a later write of that origin, so no new stamp tells the mirrors.
-            merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO && self.head.latest.covers(theirs);
             self.head.kept = piece.head.kept;
         } else if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, facts) {
-            merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO;
             self.head.kept = None;
         }
         self.head.settle_expiry();

@@ -114,12 +114,12 @@ impl Collection {
 
     /// Compares the result with the state `before`, and with the piece.
     fn conclude(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
-        // Agreement: the mirrors have to learn that `cleared` has risen. No stamp in the log says so if the source
-        // lacks a part, since it does not name the clearing write. And a later fold would hide that patches were
-        // deleted.
+        // Agreement: each piece brings a mirror the head, but only a stamp in the log makes a piece.
+        merged.is_regained |= merged.stamps.is_empty() && self.head != *before;
+        // Agreement: a later fold would hide from the mirrors that patches were deleted.
         let has_patches =
             self.members.shape.is_patched() && self.head.base == Stamp::ZERO && self.head.born == before.born;
-        merged.is_regained |= (merged.stamps.is_empty() || has_patches) && self.head.cleared > before.cleared;
+        merged.is_regained |= has_patches && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.is_missed |= self.is_missed_by(piece, facts)
             || self.meets_newcomer(piece, before, facts)
