@@ -35,7 +35,7 @@ pub(super) struct Lane {
     pub(super) waiting: VecDeque<Slot>,
     /// The same slots, for fast lookup.
     pub(super) queued: SlotSet,
-    /// Slots whose next completed scan is whole in any case.
+    /// Slots whose next scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
     /// For each slot, the regions for which the last scan has lowered its claim, as bits. Another scan would do the
@@ -180,9 +180,18 @@ impl Lane {
         }
     }
 
-    /// Queues a slot, and gives up a scan of it that is in progress: it may have passed the place of a missing record.
+    /// Queues a slot for a record that the tail cannot send. A scan in progress may have passed its place, and is given
+    /// up.
+    ///
+    /// One that has sent all keys goes on with its large collections. It claims nothing of later changes, and on a slow
+    /// link it would never end if each of those made it begin again.
     pub(super) fn queue_again(&mut self, slot: Slot) {
-        self.scan = self.scan.take().filter(|scan| scan.slot != slot);
+        if self.scan.as_ref().is_some_and(Scan::has_sent_keys) { self.queue(slot) } else { self.begin_again(slot) }
+    }
+
+    /// Queues a slot, and gives up a scan of it that is in progress.
+    pub(super) fn begin_again(&mut self, slot: Slot) {
+        self.reset.extend(self.scan.take_if(|scan| scan.slot == slot).and_then(|scan| scan.whole.then_some(slot)));
         self.queue(slot);
     }
 

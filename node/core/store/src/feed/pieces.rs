@@ -276,7 +276,7 @@ impl Lane {
         let now = held.map(|(_, stored)| Epoch::of(stripe, slot, &stored.head()));
         let (Some((entry, stored)), Some(now)) = (held, now.filter(|now| now.is_whole || !job.began.is_whole)) else {
             // A scan finds out what has become of the key.
-            self.queue_again(slot);
+            self.begin_again(slot);
             return 1;
         };
         let has_forgotten = now.gone > job.began.gone && job.wanted != Wanted::Whole && job.wanted.has(now.gone);

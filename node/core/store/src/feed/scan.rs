@@ -54,7 +54,7 @@ pub(super) struct Scan {
     pub(super) slot: Slot,
     stage: Stage,
     position: ScanPosition,
-    whole: bool,
+    pub(super) whole: bool,
     /// What the consumer had seen of the slot before.
     since: Seen,
     /// For each relevant origin, a time below all its writes that the consumer lacks; and the least of these.
@@ -117,7 +117,7 @@ impl Lane {
             let slot = self.waiting.pop_front()?;
             // From here on the tail must send changes to entries that the scan has already passed.
             self.queued.remove(slot);
-            Some(Scan::new(slot, self.reset.contains(&slot), stripe, context, seen))
+            Some(Scan::new(slot, self.reset.remove(&slot), stripe, context, seen))
         });
         let Some(mut scan) = next else { return 0 };
         if !scan.whole && scan.must_be_whole(stripe, context, false) {
@@ -149,7 +149,6 @@ impl Lane {
         if let declined @ 1.. = context.relay.declined() {
             (claimed, held_back) = (context.relay.limit(&claimed, &seen.of(slot)), held_back | declined);
         }
-        self.reset.remove(&slot);
         self.held_back.remove(&slot);
         self.held_back.extend((held_back != 0).then_some((slot, held_back)));
         let is_copied = context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything;
@@ -237,6 +236,11 @@ impl Scan {
     /// Returns whether the scan will send the slot's changes up to its end, so that the tail has to leave them out.
     pub(super) const fn is_surveying(&self) -> bool {
         matches!(self.stage, Stage::Surveying(_))
+    }
+
+    /// Returns whether only the rest of large collections is left to send.
+    pub(super) const fn has_sent_keys(&self) -> bool {
+        matches!(self.stage, Stage::Ending)
     }
 
     /// Returns whether something that the consumer may hold was forgotten here, or was dropped because the slot arrived

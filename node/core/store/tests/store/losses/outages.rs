@@ -6,7 +6,7 @@ use node_store::{Asker, Seen, Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use super::{Link, run, settle, tend};
+use super::{Link, forget_early, node, run, settle, tend};
 use crate::support::{at_ms, options, origin, parcel::Parcel, region};
 
 const STEP_MS: u64 = 20;
@@ -154,4 +154,22 @@ fn clients_get_the_same_replies_with_a_full_budget_as_without_a_limit() {
         assert!(forgotten > 5_000, "{forgotten}");
         assert_eq!(replies.iter().zip(&expected).find(|(reply, expected)| reply != expected), None, "seed {seed}");
     }
+}
+
+#[test]
+fn slow_link_ends_the_scan_of_a_large_set_while_other_keys_of_its_slot_are_forgotten_early() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    (0..100).for_each(|number| _ = run(us, &format!("SET {{t}}{number} v"), 1));
+    settle(&[us, eu], 2);
+    let names: Vec<_> = (0..3_000).map(|number| number.to_string()).collect();
+    run(us, &format!("SADD {{t}}set {}", names.join(" ")), 10);
+    let mut link = Link::new(us, eu, 11);
+    for (number, ms) in (0..100).zip(11..) {
+        run(us, &format!("DEL {{t}}{number}"), ms);
+        forget_early(us, ms);
+        link.step(at_ms(ms), 1, || {});
+    }
+    assert!(link.feed.slots_scanned() > 1, "{} scans have ended", link.feed.slots_scanned());
+    link.flow(200);
+    assert_eq!(["SCARD {t}set", "DBSIZE"].map(|line| run(eu, line, 200).concat()), [":3000", ":1"]);
 }
