@@ -93,12 +93,8 @@ impl Stripe {
         whole: &Whole,
         end @ WholeEnd { floor, forgotten, seen, told, .. }: WholeEnd<'_>,
     ) {
-        let is_unsent = |entry: Entry<'_>| {
-            let is_kept = entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key());
-            // Finality: a string replaces a collection with a later drain, and is evicted. The floor is the string's.
-            let may_be_replaced = || self.stored(entry).is_some_and(|stored| stored.head().is_ended_by(floor));
-            !is_kept && (!self.has_write_after(entry, floor) || may_be_replaced())
-        };
+        // Not only those under the floor: a full original drops keys in doubt before it takes the floor over.
+        let is_unsent = |entry: Entry<'_>| !(entry.is_partial() || entry.is_fill() || whole.kept.contains(entry.key()));
         let unsent = self.handles_where(slot, is_unsent);
         self.remove_lives(slot, &unsent, floor);
         // Finality: this node misses evictions, gets the slot whole, and is promoted. Another replica that is behind

@@ -2,7 +2,7 @@
 
 use node_store::{EvictionPolicy, Feed, Intake, Store, Vocabulary};
 
-use super::{Link, ask, evict, forget_early, members, node, replica_of, run, settle, the_slot};
+use super::{Link, ask, evict, forget_early, members, node, replica_among, replica_of, run, settle, tend, the_slot};
 use crate::support::at_ms;
 
 const LIMIT: usize = 256 * 1024;
@@ -177,4 +177,26 @@ fn floor_of_an_older_node_waits_with_the_additions_under_it() {
         link.flow(9);
         assert_eq!(members(&eu, 9), ["b", "c"]);
     }
+}
+
+#[test]
+fn replica_drops_what_its_full_primary_has_dropped_in_doubt_without_the_floor() {
+    let (us, eu) = (&node(1, 2, 100), &limited(node(2, 2, 100)));
+    let replica = &replica_among(eu, 2);
+    run(us, "SET {t}old v", 1);
+    settle(&[us, eu], 2);
+    let mut copy = Link::new(eu, replica, 4);
+    fill_queue(eu, 'b', 5);
+    copy.flow(5);
+    eu.settings().set_max_memory(LIMIT / 2);
+    us.update_matrix(|matrix| matrix.set_member(eu.origin().region(), false));
+    run(us, "DEL {t}old", 10);
+    tend(us, 20);
+    us.update_matrix(|matrix| matrix.set_member(eu.origin().region(), true));
+    run(us, "SET {t}new v", 30);
+    let mut link = Link::new(us, eu, 31);
+    link.flow(31);
+    assert!(link.intake.is_behind());
+    copy.flow(32);
+    assert_eq!([eu, replica].map(|store| run(store, "EXISTS {t}old", 32)), [[":0"]; 2]);
 }
