@@ -177,8 +177,9 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
-        let is_traced =
-            early || held.kind() == Kind::Tombstone && !held.is_collection() && self.knowledge.traces_deletes(slot);
+        // Beside a newcomer only a mirror forgets, and only what its original had forgotten before, without a trace.
+        let traces_deletes = || self.settings.former_peers() != 0 && self.knowledge.traces_deletes(slot);
+        let is_traced = early || held.kind() == Kind::Tombstone && !held.is_collection() && traces_deletes();
         let is_confirmed = stamp.time <= self.settings.confirmed();
         let traces = (is_traced && changed.is_none()).then(|| self.traces_of(held, is_confirmed));
         let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
