@@ -120,7 +120,7 @@ impl Stamps {
 }
 
 /// The bits of the fields that are written. The first eight are those of the single stamps.
-pub(super) const RESENT: u64 = 1 << 7;
+const RESENT: u64 = 1 << 7;
 const EXPIRY: u64 = 1 << 8;
 const ANEW: u64 = 1 << 9;
 const LACKS: u64 = 1 << 10;

@@ -469,21 +469,12 @@ impl<'a> Stored<'a> {
         self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
     }
 
-    /// Returns whether the collection was ever [sent again](Collection::resend), without reading all of its head.
-    #[inline]
-    pub(crate) fn is_resent(&self) -> bool {
-        self.large.map_or_else(|| self.has_field(head::RESENT), |large| large.head.resent > Stamp::ZERO)
-    }
-
-    /// Returns whether the collection has changed since the write with its greatest stamp.
+    /// Returns whether the collection has changed since the write with its greatest stamp, without reading all of its
+    /// head.
     #[inline]
     pub(crate) fn has_late_change(&self) -> bool {
-        self.large.map_or_else(|| self.has_field(head::LATE), |large| large.head.late > 0)
-    }
-
-    #[inline]
-    fn has_field(&self, bit: u64) -> bool {
-        Reader(self.head_bytes()).number().is_some_and(|fields| fields & bit != 0)
+        let is_written = || Reader(self.head_bytes()).number().is_some_and(|fields| fields & head::LATE != 0);
+        self.large.map_or_else(is_written, |large| large.head.late > 0)
     }
 
     /// Returns the head of a small collection, as it is written.

@@ -7,9 +7,8 @@
 //!   log, and ends in the present state.
 //! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
-//! - A collection that is sent whole again may hold a recent write of a third region. A scan brings the rest of that
-//!   change. It also brings the traces that belong to a remainder.
-//! - So may the piece for a client's write. It leaves out such increments, but a creation needs a scan.
+//! - A collection that is created, or sent whole again, may hold a recent write of a third region. A scan brings the
+//!   rest of that change. It also brings the traces that belong to a remainder.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
 //!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
@@ -218,40 +217,29 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let (traces, settings) = (self.stripe.knowledge.traces(slot), &self.stripe.settings);
         let confirmed = || settings.confirmed().max(settings.frontier());
         traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp, confirmed()))
-            || self.would_overtake(slot, &stored, stamp)
-            || stored.is_resent() && self.would_divide(slot, entry.key(), &stored.head(), stamp)
+            || self.would_divide(slot, &stored, stamp)
             || self.context.relay.gaps_in(self.stripe, slot, entry, |it| it.time > self.seen.at(slot, it.origin)) != 0
     }
 
-    /// Returns whether the piece for a client's write names a third region's creation, or is itself one and has a third
-    /// region's writes. These may belong to a transaction that the consumer has not got.
-    fn would_overtake(&self, slot: Slot, stored: &Stored<'_>, stamp: Stamp) -> bool {
+    /// Returns whether the piece for a stamp would bring or hide a part of a third region's change. A piece of recent
+    /// changes leaves out such increments. A copy and a creation cannot, and a piece waits for the creation that it names.
+    fn would_divide(&self, slot: Slot, stored: &Stored<'_>, stamp: Stamp) -> bool {
         let (stripe, table) = (self.stripe, self.stripe.table(slot));
-        // A large slot is too costly to scan for each write. So is one that has forgotten early: it may be sent whole.
-        let is_cheap = (2..SCAN_ENTRIES_PER_HOLD).contains(&table.len()) && !stripe.knowledge.has_forgotten_early(slot);
-        // A large collection would cross the ocean twice, and does not arrive at once anyway.
-        if !is_cheap || stamp.origin != stripe.origin() || stored.view().len() > PIECE_MEMBERS {
+        // A large slot is too costly to scan for each write.
+        if table.joint == Time::ZERO || table.len() >= SCAN_ENTRIES_PER_HOLD {
             return false;
         }
         let head = stored.head();
         let is_unseen =
             |it: Stamp| self.context.is_on_its_way(stripe, slot, it) && it.time > self.seen.at(slot, it.origin);
-        stamp != head.resent && (is_unseen(head.named) || stamp <= head.born && head.latest.iter().any(is_unseen))
-    }
-
-    /// Returns whether a collection that is sent again may bring a part of a third region's change.
-    #[cold]
-    fn would_divide(&self, slot: Slot, key: &[u8], head: &Head, stamp: Stamp) -> bool {
-        let (stripe, table) = (self.stripe, self.stripe.table(slot));
-        let is_on_its_way = |write: &Stamp| self.is_foreign(slot, *write) && write.time > stripe.settings.frontier();
-        let has_others = |write: Stamp| {
-            let mut entries = table.handles().map(|handle| Entry::at(&stripe.heap, handle));
-            entries.any(|other| other.newest() >= write && !other.is_fill() && other.key() != key)
-        };
-        // A large slot is too costly to search for each copy.
-        stamp <= head.resent
-            && table.len() < SCAN_ENTRIES_PER_HOLD
-            && head.latest.iter().filter(is_on_its_way).min().is_some_and(has_others)
+        if stamp <= head.resent {
+            return head.latest.iter().any(is_unseen);
+        }
+        // After early forgetting the slot may be sent whole. A large collection would cross the ocean twice.
+        let is_cheap = || !stripe.knowledge.has_forgotten_early(slot) && stored.view().len() <= PIECE_MEMBERS;
+        stamp.origin == stripe.origin()
+            && (is_unseen(head.named) || stamp <= head.born && head.latest.iter().any(is_unseen))
+            && is_cheap()
     }
 
     /// Returns how far the run of a slot has to go so that it ends in a state that the slot had.

@@ -76,7 +76,7 @@ impl Stripe {
         let table = self.table_mut(slot);
         (table.floor, table.evicted) = (Stamp::ZERO, Stamp::ZERO);
         table.has_early_drops |= had_entries;
-        (table.newest, table.flushed, table.differs_until) = (Time::ZERO, Time::ZERO, Time::ZERO);
+        [table.newest, table.flushed, table.differs_until, table.joint] = [Time::ZERO; 4];
         self.publish();
     }
 
