@@ -239,7 +239,7 @@ impl Intake {
         {
             stripe.take_member_traces(slot, told);
         }
-        if has_named_all {
+        if has_named_all && !self.has_taken {
             self.drop_forgotten(store, &mut stripe, first, now);
         }
         drop(stripe);
@@ -343,11 +343,13 @@ impl Intake {
             }
             FeedItem::SlotEnd { slot, floor, seen } => {
                 let (whole, told) = (self.whole.remove(slot).unwrap_or_default(), self.scanning.remove(slot).flatten());
-                if let Some(floor) = *floor {
-                    self.end_whole(store, stripe, (*slot, &whole), (floor, Some(seen)), told.as_ref(), now);
-                    if self.has_taken {
-                        stripe.drop_unsent_fills(*slot, &whole);
+                match *floor {
+                    // A write stays: the giver has sent all its deletes, and knows nothing of the writes here.
+                    Some(_) if self.has_taken => stripe.drop_unsent_fills(*slot, &whole),
+                    Some(floor) => {
+                        self.end_whole(store, stripe, (*slot, &whole), (floor, Some(seen)), told.as_ref(), now)
                     }
+                    None => {}
                 }
                 told.inspect(|told| stripe.finish_traces(*slot, told, self.source, seen));
                 seen.iter().for_each(|(origin, time)| stripe.knowledge.succeed(Stamp { time, origin }, now.wall));

@@ -208,6 +208,23 @@ fn giver_that_sends_a_taken_slot_again_changes_no_fill_of_the_new_owner() {
 }
 
 #[test]
+fn giver_that_sends_a_taken_slot_again_ends_no_write_of_the_new_owner() {
+    let (giver, taker) = (node(1, 1, 100), taker(1));
+    let names: Vec<_> = (0..1_000).map(|number| number.to_string()).collect();
+    run(&giver, &format!("SADD {{t}}large {}", names.join(" ")), 1);
+    run(&giver, "MSET {t}other v {t}changed old {t}evicted old", 1);
+    run(&giver, "DEL {t}other", 2);
+    tend(&giver, 3);
+    move_slot(&giver, &taker, 4);
+    taker.set_owned(the_slot(), 2);
+    run(&taker, "MSET {t}changed new {t}added new", 5);
+    evict(&giver, "{t}evicted", 6);
+    tend(&giver, 7);
+    move_slot(&giver, &taker, 8);
+    assert_eq!(run(&taker, "MGET {t}changed {t}added {t}evicted", 9), ["new", "new", "old"]);
+}
+
+#[test]
 fn replica_drops_a_fill_that_a_late_delete_has_ended_at_its_primary() {
     let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
     let replica = replica_of(&eu);
