@@ -246,6 +246,11 @@ impl Region {
         (origin, self.store.matrix().birth(origin))
     }
 
+    /// See [`Links::has_heard_all`].
+    pub fn has_heard_all(&self, uptime: Duration, now: Now) -> bool {
+        self.links(|links| links.has_heard_all(&self.store, uptime, now))
+    }
+
     /// Returns whether the store has everything that the other regions had when its incarnation began. Without peers
     /// that is the case at once.
     pub fn is_complete(&self) -> bool {

@@ -19,8 +19,8 @@ use std::{
 use clock::{Now, Origin, Time};
 use config::{Listen, NodeConfig};
 use geo_link::{
-    Connect, Gateway, GatewayEvent, GatewayOptions, Host, InState, InStatus, LinkOptions, LinksStatus, Peer, Region,
-    Streams, TlsError, TlsMaterial, line::Duplex,
+    Connect, Gateway, GatewayEvent, GatewayOptions, Host, LinkOptions, LinksStatus, Peer, Region, Streams, TlsError,
+    TlsMaterial, line::Duplex,
 };
 use geo_link_core::stream::Message;
 use node_cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
@@ -168,9 +168,10 @@ impl Links {
 
     /// Returns whether this primary has what each other region has had since this process started.
     pub(crate) fn has_heard_all(&self, server: &Server, now: Now) -> bool {
-        let uptime = now.monotonic.saturating_sub(server.started.monotonic).as_secs_f64();
-        let is_current = |link: &&InStatus| link.state == InState::Streaming && link.lag_seconds < uptime;
-        self.is_complete() && self.status(now).r#in.iter().filter(is_current).count() == server.regions.all().len()
+        let uptime = now.monotonic.saturating_sub(server.started.monotonic);
+        // The links learn of a region after the node does.
+        let knows_all = self.status(now).r#in.len() == server.regions.all().len();
+        knows_all && self.with(|region| region.has_heard_all(uptime, now)).unwrap_or(true)
     }
 
     /// Returns whether this node has received all data that the other regions had when it started.

@@ -143,6 +143,18 @@ impl<E> Links<E> {
         self.refill.has_caught_up()
     }
 
+    /// Returns whether the store has what each other region has had since this process started, `uptime` ago.
+    ///
+    /// A write stays: a home restarts, and one region has its last writes. A third one relays that region's watermark,
+    /// which was sent without those writes. So the lag does not suffice, and each region has to be heard itself.
+    pub fn has_heard_all(&self, store: &Store, uptime: Duration, now: Now) -> bool {
+        let (owned, seen) = (store.owned(), store.seen_minima(now));
+        let is_current = |peer: &RegionId| {
+            self.refill.has_heard(*peer, owned.as_deref()) && self.lag(store, &seen, *peer, now) < uptime
+        };
+        self.is_complete() && self.peers.keys().all(is_current)
+    }
+
     /// Returns whether a region that has all data is sending a clone. That cannot be so in all regions at once.
     pub fn is_being_refilled(&self) -> bool {
         self.refill.clones_complete()
@@ -444,6 +456,19 @@ mod tests {
         assert_eq!((links.is_complete(), events(&mut links)), (true, vec![LinksEvent::Complete]));
         links.watermark(&store, one);
         assert_eq!(events(&mut links), []);
+    }
+
+    #[test]
+    fn region_with_a_relayed_watermark_is_heard_only_after_its_own() {
+        let (store, at) = (store(), now(HEARTBEAT));
+        let mut links = links(&store);
+        let (relay, ..) = admit(&mut links, &store, &hello(2, 1, 1), "relay");
+        links.watermark(&store, relay);
+        [2, 3].into_iter().for_each(|id| store.lock(0).advance_seen(&SlotRange::ALL, hello(id, 1, 1).origin, at.wall));
+        let (late, ..) = admit(&mut links, &store, &hello(3, 1, 1), "late");
+        assert!(links.is_complete() && !links.has_heard_all(&store, 2 * DEAF_AFTER, at));
+        links.watermark(&store, late);
+        assert!(links.has_heard_all(&store, 2 * DEAF_AFTER, at));
     }
 
     #[test]

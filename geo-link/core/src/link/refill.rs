@@ -259,6 +259,11 @@ impl Refill {
         self.is_complete && (self.has_source || self.peers == 0)
     }
 
+    /// Returns whether the streams of a region itself have sent a watermark for all `wanted` slots.
+    pub(crate) fn has_heard(&self, region: RegionId, wanted: Option<&SlotSet>) -> bool {
+        self.missing(region, wanted, |stream| stream.is_settled) == 0
+    }
+
     /// Returns whether the clone is finished.
     pub(crate) fn is_through(&self) -> bool {
         self.stage == Stage::Through
@@ -365,7 +370,7 @@ impl Refill {
         // The other streams of a cloned region go on when one is lost. Its successor may be among them already.
         let goes_on = self.stage == Stage::Empty && stream.wish != Wish::Later;
         let is_cloned = goes_on || self.stage == Stage::Cloning(id.region());
-        if (is_cloned || !self.has_source) && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0 {
+        if (is_cloned || !self.has_source) && self.has_heard(id.region(), wanted) {
             self.has_source = true;
             if is_cloned {
                 self.stage = Stage::Through;

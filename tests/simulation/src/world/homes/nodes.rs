@@ -111,15 +111,10 @@ impl Homes {
             return (process.progress.holding().is_some() || process.speaks.is_some())
                 && is_filled_at(first.unwrap_or(names::slot(0)));
         };
-        let is_current = |from: usize| {
-            let mut ends =
-                world.incoming.values().filter(|end| (end.region, end.index) == place && end.from() == from).peekable();
-            let uptime = process.clock.at(world.now).monotonic.saturating_sub(node.started);
-            ends.peek().is_some() && ends.all(|end| end.is_streaming()) && world.lag(place, from) < uptime
-        };
+        let now = process.clock.at(world.now);
         node.facts.unheard().next().is_none()
-            && inbound.links.is_complete()
-            && (0..world.regions.len()).filter(|from| *from != place.0).all(is_current)
+            && inbound.peers.len() + 1 == world.regions.len()
+            && inbound.links.has_heard_all(&process.store, now.monotonic.saturating_sub(node.started), now)
     }
 
     /// Lets the operator order a move now and then, and each region take the next step of one.
