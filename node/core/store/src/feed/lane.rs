@@ -35,7 +35,7 @@ pub(super) struct Lane {
     pub(super) waiting: VecDeque<Slot>,
     /// The same slots, for fast lookup.
     pub(super) queued: SlotSet,
-    /// Slots whose next scan is whole in any case.
+    /// Slots that the next scan sends whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
     /// For each slot, the regions for which the last scan has lowered its claim, as bits. Another scan would do the
