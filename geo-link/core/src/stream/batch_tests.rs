@@ -125,11 +125,11 @@ fn items() -> impl Strategy<Value = Owned> {
     ];
     let traces =
         (slots(), stamps(), proptest::collection::vec(1..128_u8, 4..40)).prop_map(|(slot, untraced, numbers)| {
-            // Four numbers, the writers of members if the last one says so, no known region, and the traces.
+            // Four numbers, the writers of members if the last one says so, no known region or write, and the traces.
             let of_members = &numbers[..usize::from(numbers[3] & 1)];
             Owned::Traces(
                 slot,
-                [&[0][..], &untraced.to_bytes().repeat(2), &numbers[..4], of_members, &[0, 0], &numbers[4..]].concat(),
+                [&[0][..], &untraced.to_bytes().repeat(2), &numbers[..4], of_members, &[0; 3], &numbers[4..]].concat(),
             )
         });
     prop_oneof![30 => record, 10 => other.prop_map(Owned::Other), 1 => traces]

@@ -20,7 +20,7 @@ use super::{Feed, FeedItem, context::Context};
 use crate::{
     memory::Entry,
     node::Store,
-    progress::{Forgotten, Seen, SeenTable, all_of},
+    progress::{Forgotten, Seen, SeenTable, all_of, is_real},
     records::{bit, regions_in, regions_of},
     stripe::Stripe,
 };
@@ -100,7 +100,7 @@ impl Relay {
 impl Context<'_> {
     /// Returns the third regions of which a slot may have evicted a write that the consumer lacks, and has only a trace.
     pub(super) fn forgotten_gaps(&self, stripe: &Stripe, slot: Slot, since: &Seen) -> u64 {
-        let third = self.other_region().map_or(0, |consumer| stripe.settings.peers() & !bit(consumer));
+        let third = self.third_regions(stripe);
         if third == 0 || !stripe.has_traced_evictions() || !stripe.knowledge.has_forgotten_early(slot) {
             return 0;
         }
@@ -110,6 +110,20 @@ impl Context<'_> {
         let gaps =
             forgotten.iter().filter(|&(of, time)| of != all_of(of.region()) && time > latest_of(&has, of.region()));
         regions_of(gaps.map(|(origin, _)| origin)) & third
+    }
+
+    /// Returns the latest write of each third origin that a slot has forgotten beyond its `seen`, unless it is declined.
+    pub(super) fn forgotten_ahead(&self, stripe: &Stripe, slot: Slot) -> Vec<Stamp> {
+        let (regions, forgotten) =
+            (self.third_regions(stripe) & !self.relay.declined(), stripe.knowledge.forgotten(slot));
+        let is_ahead = |&Stamp { time, origin }: &Stamp| {
+            regions & bit(origin.region()) != 0 && is_real(origin) && time > stripe.seen().at(slot, origin)
+        };
+        forgotten.latest.iter().map(|(origin, time)| Stamp { time, origin }).filter(is_ahead).collect()
+    }
+
+    fn third_regions(&self, stripe: &Stripe) -> u64 {
+        self.other_region().map_or(0, |consumer| stripe.settings.peers() & !bit(consumer))
     }
 
     /// Emits an item, [limited](Relay::limit) to what the consumer has `seen`. It would otherwise doubt its own keys.

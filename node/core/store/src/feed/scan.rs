@@ -410,7 +410,8 @@ fn tell_traces(
         && traces.bytes() + bytes <= bytes_max
         && told.replace(state) != Some(state)
     {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, (since, list)) });
+        let ahead = context.forgotten_ahead(stripe, slot);
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, (known, &ahead), (since, list)) });
     }
 }
 

@@ -9,6 +9,7 @@
 //!          if bit 0 of the writers is set: the writers of members,
 //!          if the lost bits are 128 more: the latest time and the writers of the confirmed traces,
 //!          number of known regions, and for each twice its id (plus 1 if it is absent) and its time,
+//!          number of forgotten writes beyond `seen`, and their stamps,
 //!          length of the list for absent regions, its start and its hashes, the hashes of the traces
 //! hashes = for each its difference from the previous one
 //! ```
@@ -157,6 +158,8 @@ pub(crate) struct Told {
     pub(crate) untraced: Untraced,
     /// What it had of each region when its scan began.
     pub(crate) known: Known,
+    /// The latest write of each third origin that it has forgotten without a watermark.
+    pub(crate) ahead: Vec<Stamp>,
     /// The keys that it has forgotten while a region was absent, if it has sent them.
     pub(crate) list: Option<Traces>,
     /// The time after which it lists such keys; zero if it has not said so. A returning region is always told.
@@ -290,7 +293,12 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, untraced: Untraced, known: &Known, (since, list): (Time, Option<&Self>)) -> Vec<u8> {
+    pub(crate) fn write(
+        &self,
+        untraced: Untraced,
+        (known, ahead): (&Known, &[Stamp]),
+        (since, list): (Time, Option<&Self>),
+    ) -> Vec<u8> {
         let Untraced { stamp, early, lost, unlisted } = untraced;
         let mut out = Vec::with_capacity(self.bytes);
         let confirmed = (self.writers[1] != 0).then_some([self.confirmed.ntp64(), self.writers[1]]);
@@ -305,7 +313,9 @@ impl Traces {
             .chain(confirmed.into_iter().flatten())
             .chain([known.iter().len() as u64])
             .chain(regions)
+            .chain([ahead.len() as u64])
             .for_each(|number| put_number(&mut out, number));
+        out.extend(ahead.iter().flat_map(|write| write.to_bytes()));
         let mut listed = Vec::new();
         if since > Time::ZERO || list.is_some() {
             put_number(&mut listed, since.ntp64());
@@ -380,10 +390,8 @@ impl Told {
 
     /// Reads what [`Traces::write`] has returned; `None` if it is malformed.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        let (&first, bytes) = bytes.split_first().filter(|(first, _)| **first & !CONFIRMED <= BITS)?;
-        let (stamp, bytes) = bytes.split_first_chunk()?;
-        let (unlisted, mut bytes) = bytes.split_first_chunk()?;
-        let (stamp, unlisted) = (Stamp::from_bytes(*stamp).ok()?, Stamp::from_bytes(*unlisted).ok()?);
+        let (&first, mut bytes) = bytes.split_first().filter(|(first, _)| **first & !CONFIRMED <= BITS)?;
+        let (stamp, unlisted) = (take_stamp(&mut bytes)?, take_stamp(&mut bytes)?);
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
         let untraced = Untraced { stamp, early: time()?, lost: time()?, unlisted };
         let mut traces = Traces { lost_bits: first & !CONFIRMED, latest: time()?, ..Traces::default() };
@@ -400,11 +408,12 @@ impl Told {
             let number = u8::try_from(take_number(&mut bytes)?).ok()?;
             known.note(RegionId::new(number >> 1).ok()?, Time::from_ntp64(take_number(&mut bytes)?), number & 1 == 1);
         }
+        let ahead = (0..take_number(&mut bytes)?).map(|_| take_stamp(&mut bytes)).collect::<Option<_>>()?;
         let length = usize::try_from(take_number(&mut bytes)?).ok()?;
         let (mut listed, hashes) = bytes.split_at_checked(length)?;
         let listed_since = if listed.is_empty() { Time::ZERO } else { Time::from_ntp64(take_number(&mut listed)?) };
         let list = Some(Traces::default().read_hashes(listed)?).filter(|list| !list.is_empty());
-        Some(Self { traces: traces.read_hashes(hashes)?, untraced, known, list, listed_since })
+        Some(Self { traces: traces.read_hashes(hashes)?, untraced, known, ahead, list, listed_since })
     }
 
     /// Returns what counts for a key without a trace.
@@ -475,6 +484,12 @@ fn put_number(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(&bytes[..length]);
 }
 
+fn take_stamp(bytes: &mut &[u8]) -> Option<Stamp> {
+    let (stamp, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Stamp::from_bytes(*stamp).ok()
+}
+
 fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     let (number, length) = u64::decode_var(bytes)?;
     *bytes = &bytes[length..];
@@ -505,7 +520,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(FloorParts::NONE.untraced(), &Known::default(), (Time::MAX, Some(&traces)))).unwrap();
+            let told = Told::read(&other.write(FloorParts::NONE.untraced(), (&Known::default(), &[]), (Time::MAX, Some(&traces)))).unwrap();
             prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces, u64::MAX);
             prop_assert!(!traces.join(&other, u64::MAX));
@@ -526,7 +541,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap(), false), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None)))
+        let told = Told::read(&traces.write(FloorParts::NONE.untraced(), (&Known::default(), &[]), (Time::ZERO, None)))
             .unwrap()
             .traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
@@ -537,7 +552,7 @@ mod tests {
     fn member_has_a_trace_only_for_the_regions_that_have_written_it() {
         let [mut source, mut traces] = [(); 2].map(|()| Traces::default());
         Trace::of_key(b"key").of_member(b"name", 1 << 2 | 1 << 63).for_each(|trace| source.add(trace, Time::ZERO));
-        let bytes = source.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None));
+        let bytes = source.write(FloorParts::NONE.untraced(), (&Known::default(), &[]), (Time::ZERO, None));
         traces.join(&Told::read(&bytes).unwrap().traces, 0);
         assert_eq!([2, 3, 63].map(|id| traces.has_member(b"key", b"name", 1 << id)), [true, false, true]);
         assert!(!traces.has_member(b"key", b"other", u64::MAX) && !traces.has_key(Trace::of_key(b"key"), u64::MAX));
@@ -550,7 +565,7 @@ mod tests {
         source.add(key.by(RegionId::new(2).unwrap(), true), time);
         source.add(Trace::of_key(b"other"), Time::MAX);
         source.coarsen();
-        let bytes = source.write(FloorParts::NONE.untraced(), &Known::default(), (Time::ZERO, None));
+        let bytes = source.write(FloorParts::NONE.untraced(), (&Known::default(), &[]), (Time::ZERO, None));
         traces.join(&Told::read(&bytes).unwrap().traces, u64::MAX);
         assert_eq!([[u64::MAX, 0], [0, 1 << 2]].map(|regions| traces.has_key_by(key, regions)), [false, true]);
         assert_eq!(traces.confirmed, time);

@@ -2,6 +2,7 @@
 
 use node_store::{EvictionPolicy, Feed, Intake, Store, Vocabulary};
 
+use super::relays::relay;
 use super::{Link, ask, evict, forget_early, members, node, replica_among, replica_of, run, settle, tend, the_slot};
 use crate::support::at_ms;
 
@@ -199,4 +200,26 @@ fn replica_drops_what_its_full_primary_has_dropped_in_doubt_without_the_floor() 
     assert!(link.intake.is_behind());
     copy.flow(32);
     assert_eq!([eu, replica].map(|store| run(store, "EXISTS {t}old", 32)), [[":0"]; 2]);
+}
+
+#[test]
+fn full_region_passes_on_a_forgotten_removal_of_which_it_has_taken_only_the_floor() {
+    for (removal, rest) in [("SREM {t}k a", &["b", "c"][..]), ("DEL {t}k", &["c"])] {
+        let [us, eu, dead] = [1, 2, 3].map(|id| node(id, 3, 100));
+        run(&us, "SADD {t}k a b", 1);
+        settle(&[&us, &eu, &dead], 2);
+        run(&dead, removal, 5);
+        forget_early(&dead, 6);
+        run(&dead, "SET {t}other v", 6);
+        eu.settings().set_limits(1 << 40, 1);
+        let mut link = Link::new(&dead, &eu, 7);
+        link.flow(7);
+        assert!(link.intake.is_behind());
+        eu.settings().set_max_memory(0);
+        run(&eu, "SADD {t}k c", 8);
+        for ms in 9..12 {
+            [(&eu, &us), (&us, &eu)].iter().for_each(|(from, to)| relay(from, to, &dead, ms).flow(ms));
+        }
+        assert_eq!([&us, &eu].map(|store| members(store, 12)), [rest; 2], "{removal}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use clock::Incarnation;
 use node_protocol::slot::Slot;
-use node_store::{EvictionPolicy, FeedItem, Store};
+use node_store::{EvictionPolicy, FeedItem, Store, Vocabulary};
 
 use super::{
     Link, evict, forget_early, members, node, replica_among, replica_of, run, send_all, settle, settle_and_ask, tend,
@@ -575,4 +575,24 @@ fn drain_waits_for_an_absent_region_only_for_a_day_and_while_there_is_room() {
         settle(&[us, eu], ms);
         assert_eq!((us.census().tombstones, us.lock(us.stripe_of(Slot::of(b"t"))).counters().forgotten_early), (0, 0));
     }
+}
+
+#[test]
+fn copy_from_a_region_that_has_not_added_the_returning_one_does_not_undo_its_forgotten_removal() {
+    let regions @ [us, eu, asia] = &regions(&["SADD {t}k a b"]);
+    remove(regions);
+    run(asia, "SREM {t}k a", 10);
+    forget_early(asia, 11);
+    settle(&[us, eu], 50);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    let mut link = Link::new(asia, us, 60);
+    link.feed.set_vocabulary(Vocabulary::Collections);
+    link.flow(60);
+    assert_eq!(members(us, 60), ["b"]);
+    evict(us, "{t}k", 61);
+    run(eu, "SADD {t}k c", 62);
+    let mut link = Link::new(eu, us, 63);
+    link.flow(63);
+    link.ask(63);
+    assert_eq!(members(us, 63), ["b", "c"]);
 }

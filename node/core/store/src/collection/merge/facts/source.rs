@@ -80,8 +80,9 @@ impl Facts<'_> {
                 || self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| here.doubt_at(seen, slot, self.key) == Time::ZERO;
-        if until <= self.content.arrived
-            || self.is_absent && until <= self.floor.time && self.sender.seen.is_some_and(has_no_doubt)
+        // Finality: a region returns with a forgotten removal, and a source that has not added it yet sends a copy.
+        let arrived = if here.members() & !self.content.regions == 0 { self.content.arrived } else { Time::ZERO };
+        if until <= arrived || self.is_absent && until <= self.floor.time && self.sender.seen.is_some_and(has_no_doubt)
         {
             return 0;
         }
@@ -182,7 +183,15 @@ impl Facts<'_> {
             let is_heard_primary = is_real(origin) && origin.region() != own && ours.at(origin) > ours.base();
             counts && (reached < time.min(until) || is_heard_primary && has_last_writes)
         };
-        regions_of(seen.iter().filter(is_ahead).map(|(origin, _)| origin))
+        // Finality: a full region takes over the floor of a third one, but not its watermark, and the third one dies.
+        // No watermark ends this doubt, so it lasts only until this node has taken over the floor too.
+        let is_missed = |&&Stamp { time, origin }: &&Stamp| {
+            self.here.known_of(self.slot, origin.region()) < time.min(until)
+                && self.here.forgotten_of(self.slot, origin) < time
+        };
+        let forgotten =
+            self.sender.told.filter(|_| is_early).into_iter().flat_map(|told| &told.ahead).filter(is_missed);
+        regions_of(seen.iter().filter(is_ahead).map(|(origin, _)| origin).chain(forgotten.map(|write| write.origin)))
     }
 
     /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
