@@ -137,7 +137,12 @@ impl Stripe {
     pub(crate) fn mirror_eviction(&mut self, at: Address, key: &[u8], stamp: Stamp, now: Time) {
         self.drop_flushed(at);
         self.held_fill(at, key).into_iter().for_each(|fill| self.drop_evicted(at, fill));
-        let value = self.find(at, key).filter(|held| Entry::at(&self.heap, *held).kind() == Kind::Value);
+        // Agreement: a collection that waits here for its creation would be served after the next watermark.
+        let is_whole = |held: Entry<'_>| match held.kind() {
+            Kind::Evicted => self.stored(held).is_some_and(|stored| !stored.head().is_lacking()),
+            kind => kind == Kind::Value,
+        };
+        let value = self.find(at, key).filter(|held| is_whole(Entry::at(&self.heap, *held)));
         value.into_iter().for_each(|value| self.drop_evicted(at, value));
         // The replicas of a slot's new owner get its own watermarks, and not those of the giver.
         let is_replica = self.origin().incarnation() == Incarnation::UNBORN;

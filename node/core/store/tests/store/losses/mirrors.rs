@@ -1,7 +1,7 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
 use node_protocol::{database::Database, slot::SlotSet};
-use node_store::{EvictionPolicy, Feed, Intake, Scope, Store};
+use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Scope, Store};
 
 use super::{Link, evict, forget_early, members, node, replica_among, run, settle, tend};
 use crate::support::{
@@ -452,4 +452,29 @@ fn replica_knows_that_its_new_primary_has_missed_a_value_that_came_back() {
     assert_eq!([next, replica].map(|store| run(store, "EXISTS {t}k", 6)), [[":0"], [":1"]]);
     promote(next, 7);
     assert_eq!(replica.slots_with_unseen_regains(next.origin(), &next.seen_table_at_home(at_ms(7))), the_slot());
+}
+
+#[test]
+fn replica_follows_the_eviction_of_a_collection_that_waits_there_for_its_creation() {
+    let [primary, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    let replica = replica_among(&primary, 3);
+    primary.set_owned(SlotSet::all(), 1);
+    settle(&[&primary, &eu, &asia], 1);
+    let mut copy = Link::new(&primary, &replica, 2);
+    copy.flow(2);
+    asia.flush(None, at_ms(4).wall);
+    run(&eu, "SADD {t}k a", 5);
+    // The eviction keeps the member, so the older flush shows it again.
+    for from in [&eu, &asia] {
+        let mut link = Link::new(from, &primary, 6);
+        let (mut batch, _) = link.send(at_ms(6), usize::MAX);
+        batch.retain(|parcel| matches!(parcel.item(), FeedItem::Piece { .. } | FeedItem::Flush { .. }));
+        link.deliver(&batch, at_ms(6), || {});
+        evict(&primary, "{t}k", 6);
+        copy.flow(6);
+    }
+    Link::new(&eu, &primary, 7).flow(7);
+    copy.flow(7);
+    tend(&replica, 8);
+    assert_eq!(members(&replica, 8), members(&primary, 8));
 }
