@@ -478,3 +478,22 @@ fn replica_follows_the_eviction_of_a_collection_that_waits_there_for_its_creatio
     tend(&replica, 8);
     assert_eq!(members(&replica, 8), members(&primary, 8));
 }
+
+#[test]
+fn replica_drops_expired_members_that_have_outlived_a_flush() {
+    let [primary, replica, other] = nodes();
+    run(&primary, "SADD {t}k old", 1);
+    settle(&[&primary, &other], 2);
+    other.flush(None, at_ms(4).wall);
+    run(&primary, "SADD {t}k a", 5);
+    run(&primary, "PEXPIRE {t}k 10", 5);
+    settle(&[&primary, &other], 6);
+    let mut copy = Link::new(&primary, &replica, 7);
+    copy.flow(7);
+    assert_eq!(members(&replica, 7), ["a"]);
+    settle(&[&primary, &other], 5_000);
+    tend(&primary, 5_001);
+    run(&primary, "SREM {t}k absent", 5_002);
+    copy.flow(5_002);
+    assert_eq!(members(&replica, 5_002), [""; 0]);
+}
