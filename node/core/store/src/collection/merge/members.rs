@@ -5,6 +5,7 @@ use clock::{Stamp, Time};
 use super::{Facts, Merged, Verdict};
 use crate::{
     collection::{Collection, ending, head::Head, leaf::Member, piece::Content, staged::Staged, tally::Tally},
+    limits::COLLECTION_ORIGINS_MAX,
     records::Clash,
 };
 
@@ -25,6 +26,20 @@ pub(super) struct Terms<'a> {
     is_resent: bool,
     /// Whether the collection had no member before the piece.
     is_new: bool,
+}
+
+impl Terms<'_> {
+    /// Returns whether a write under `gone` has arrived before.
+    ///
+    /// Agreement: a primary is cut off, the base of `seen` passes its last write, and it returns the write. The head
+    /// shows that the write has not been here, and a source that has seen all removals vouches for it.
+    pub(super) fn has_come(self, write: Stamp, facts: &Facts<'_>) -> bool {
+        let Head { latest, .. } = self.before;
+        let is_unnamed =
+            || !latest.covers(write) && latest.0.len() < COLLECTION_ORIGINS_MAX && !self.before.is_partial();
+        let is_vouched = || self.can_vouch && facts.source_is_as_current(Time::ZERO, self.gone);
+        facts.has_seen(write) && (facts.has_origin_watermark(write) || !(is_unnamed() && is_vouched()))
+    }
 }
 
 impl Collection {
@@ -179,7 +194,7 @@ impl Collection {
             }
             // Finality: the removal is kept even under `gone`, since an older write of the member may still arrive.
             None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
-            None if facts.has_seen(member.stamp) => false,
+            None if terms.has_come(member.stamp, facts) => false,
             None => {
                 let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], before, facts, merged);
                 if verdict == Verdict::Removed {

@@ -69,7 +69,7 @@ impl Collection {
 impl Terms<'_> {
     /// Returns whether a write has arrived before, and its removal may be forgotten.
     fn is_old(self, write: Stamp, facts: &Facts<'_>) -> bool {
-        write <= self.gone && facts.has_seen(write)
+        write <= self.gone && self.has_come(write, facts)
     }
 }
 
@@ -145,13 +145,13 @@ impl Meeting<'_> {
     /// A `doubtful` term that has arrived before was removed here, and any other one is judged. Returns whether one
     /// counts as removed because of its trace.
     fn admit_to_served(&mut self, head: &mut Head, doubtful: &[Stamp], merged: &mut Merged) -> Option<bool> {
-        let Self { member, terms: Terms { before, .. }, facts, .. } = *self;
+        let Self { member, terms: terms @ Terms { before, .. }, facts, .. } = *self;
         let (mut is_removed, mut unknown) = (false, Vec::new());
         // A write stays: a field lapses here, and its extension arrives later. The extension is news, so the field is
         // judged by its stamp. That also holds if it has lapsed again, since a further extension may follow.
         let extension = self.sent.expiry_stamp().filter(|stamp| !facts.has_seen(*stamp));
         for &term in doubtful {
-            let news = Some(term).filter(|term| !facts.has_seen(*term)).or(extension);
+            let news = Some(term).filter(|term| !terms.has_come(*term, facts)).or(extension);
             match news.map(|news| judge_old(head, &member.name, [term, news], before, facts, merged)) {
                 Some(Verdict::Lost) => return None,
                 Some(Verdict::Accepted) => {}

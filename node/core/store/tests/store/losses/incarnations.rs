@@ -6,7 +6,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Forgotten, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
 use super::{Link, evict, fill, node, read, replica_among, replica_of, run, send_all, settle, tend};
-use crate::support::{at_ms, delete, options, origin, region, write};
+use crate::support::{at_ms, delete, nodes::settle_first, options, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
 
@@ -304,4 +304,26 @@ fn returned_delete_is_not_forgotten_for_a_report_that_came_before_it() {
     tend(&primary, 10);
     settle(&[&primary, &eu], 11);
     assert_eq!([&primary, &eu].map(|store| (has_key(store), store.census().tombstones)), [(false, 0); 2]);
+}
+
+#[test]
+fn write_that_a_failed_primary_returns_under_the_base_reaches_the_other_region() {
+    for (late, ask, expected) in [("HSET {t}k late 1", "HGET {t}k late", "1"), ("HINCRBY {t}k n 2", "HGET {t}k n", "2")]
+    {
+        let (us, former) = (&node(1, 2, 100), &node(2, 2, 100));
+        let heir = &replica_among(former, 2);
+        run(former, "HSET {t}k a 1 b 1", 1);
+        settle(&[us, former], 2);
+        Link::new(former, heir, 4).flow(4);
+        run(former, late, 5);
+        heir.begin_incarnation(origin(2, 1), at_ms(10).wall, Time::ZERO);
+        run(us, "HDEL {t}k a", 20);
+        settle_first(us, heir, 21);
+        claim(us, base_at(10));
+        let mut returning = Link::new(former, heir, 30);
+        returning.intake = Intake::of_returned(SlotSet::all());
+        returning.flow(30);
+        send_all(heir, us, 31);
+        assert_eq!([heir, us].map(|store| run(store, ask, 31)), [[expected]; 2], "{late}");
+    }
 }
