@@ -231,6 +231,11 @@ impl Head {
         self.born <= self.cleared && self.cleared < self.named
     }
 
+    /// Returns whether `latest` does not name a write, and has had room for it.
+    pub(super) fn leaves_out(&self, write: Stamp) -> bool {
+        !self.latest.covers(write) && self.latest.0.len() < COLLECTION_ORIGINS_MAX
+    }
+
     /// Returns whether no write has arrived, although pieces may have named some.
     pub(super) fn is_hollow(&self) -> bool {
         self.latest.0.is_empty()

@@ -20,7 +20,6 @@ use super::{
     staged::Staged,
     tally::Tally,
 };
-use crate::limits::COLLECTION_ORIGINS_MAX;
 
 impl Collection {
     /// Takes a piece of the original, and the members that are `staged` with it.
@@ -138,8 +137,8 @@ impl Head {
         }
         // The original names all its writes and its creation, with two exceptions: a full `latest` drops its oldest
         // writes, and a fold here names a creation that the original does not.
-        let is_unknown = |write: Stamp| write > ended && write.origin != own && !sent.latest.covers(write);
-        let has_unknown_write = sent.latest.0.len() < COLLECTION_ORIGINS_MAX && self.latest.iter().any(is_unknown);
+        let is_unknown = |write: Stamp| write > ended && write.origin != own && sent.leaves_out(write);
+        let has_unknown_write = self.latest.iter().any(is_unknown);
         let has_unknown_creation = self.named > sent.named && self.written() > ended && self.base == Stamp::ZERO;
         let has_unknown_delete = self.cleared > sent.cleared && sent.named > self.greatest() && piece.is_all();
         // A write stays: changes wait for a staged copy, and are applied after it. They name fewer writes than the copy

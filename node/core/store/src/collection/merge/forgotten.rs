@@ -153,7 +153,7 @@ impl Collection {
             let is_told = facts.sender.seen.is_some() || !piece.has_source();
             let is_covered =
                 |term: &Stamp| piece.is_whole() && is_told && piece.head.dropped < term.time && *term <= gone;
-            let was_held = |term: &Stamp| is_covered(term) && facts.source_has_seen(*term);
+            let was_held = |term: &Stamp| is_covered(term) && facts.source_has_got(*term);
             let is_settled =
                 || sent(&member.name).is_none() && facts.sender.told.is_some_and(|it| it.is_settled(facts.key));
             // Agreement: the source has ended this write and forgotten that, and then taken a newcomer's older one.

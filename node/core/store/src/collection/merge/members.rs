@@ -5,7 +5,6 @@ use clock::{Stamp, Time};
 use super::{Facts, Merged, Verdict};
 use crate::{
     collection::{Collection, ending, head::Head, leaf::Member, piece::Content, staged::Staged, tally::Tally},
-    limits::COLLECTION_ORIGINS_MAX,
     records::Clash,
 };
 
@@ -34,9 +33,7 @@ impl Terms<'_> {
     /// Agreement: a primary is cut off, the base of `seen` passes its last write, and it returns the write. The head
     /// shows that the write has not been here, and a source that has seen all removals vouches for it.
     pub(super) fn has_come(self, write: Stamp, facts: &Facts<'_>) -> bool {
-        let Head { latest, .. } = self.before;
-        let is_unnamed =
-            || !latest.covers(write) && latest.0.len() < COLLECTION_ORIGINS_MAX && !self.before.is_partial();
+        let is_unnamed = || self.before.leaves_out(write) && !self.before.is_partial();
         let is_vouched = || self.can_vouch && facts.source_is_as_current(Time::ZERO, self.gone);
         facts.has_seen(write) && (facts.has_origin_watermark(write) || !(is_unnamed() && is_vouched()))
     }

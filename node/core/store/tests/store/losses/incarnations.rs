@@ -5,7 +5,9 @@ use clock::{Incarnation, Origin, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Forgotten, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
-use super::{Link, evict, fill, node, read, replica_among, replica_of, run, send_all, settle, tend};
+use super::{
+    Link, evict, fill, forget_early, members, node, read, replica_among, replica_of, run, send_all, settle, tend,
+};
 use crate::support::{at_ms, delete, nodes::settle_first, options, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -326,4 +328,27 @@ fn write_that_a_failed_primary_returns_under_the_base_reaches_the_other_region()
         send_all(heir, us, 31);
         assert_eq!([heir, us].map(|store| run(store, ask, 31)), [[expected]; 2], "{late}");
     }
+}
+
+#[test]
+fn last_write_of_a_failed_primary_outlasts_the_copy_of_a_region_that_never_got_it() {
+    let [us, eu, first] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k a b", 1);
+    settle(&[&us, &eu, &first], 2);
+    let [failed, heir] = [1, 2].map(|incarnation| {
+        let successor = replica_among(&first, 3);
+        Link::new(&first, &successor, 4).flow(4);
+        successor.begin_incarnation(origin(3, incarnation), at_ms(5 * u64::from(incarnation)).wall, Time::ZERO);
+        successor
+    });
+    run(&failed, "SADD {t}k last", 6);
+    let mut link = Link::new(&failed, &eu, 7);
+    let (mut batch, _) = link.send(at_ms(7), usize::MAX);
+    batch.retain(|parcel| parcel.item().key().is_some());
+    link.deliver(&batch, at_ms(7), || {});
+    Link::new(&heir, &us, 20).flow(20);
+    run(&us, "SREM {t}k a", 15);
+    forget_early(&us, 21);
+    send_all(&us, &eu, 22);
+    assert_eq!(members(&eu, 22), ["b", "last"]);
 }

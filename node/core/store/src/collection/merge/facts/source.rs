@@ -38,6 +38,17 @@ impl Facts<'_> {
             && !self.is_returned(stamp)
     }
 
+    /// Returns whether a write to the key has come to the source of a whole copy.
+    ///
+    /// A write stays: the last write of a failed primary reaches one region, and the watermark of its successor
+    /// reaches another. That region's collection is older than the write, and does not name it.
+    pub(crate) fn source_has_got(&self, write @ Stamp { time, origin }: Stamp) -> bool {
+        let sent = &self.content.head;
+        let has_watermark = |seen: &Seen| time <= seen.at(origin) && seen.at(origin) > seen.base();
+        let is_missed = || Stamp::ZERO < sent.named && sent.named < write && sent.leaves_out(write);
+        self.source_has_seen(write) && (self.sender.seen.is_none_or(has_watermark) || !is_missed())
+    }
+
     /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
     pub(crate) fn source_is_as_current(&self, after: Time, until: Stamp) -> bool {
         self.regions_behind(after, until.time) == 0
