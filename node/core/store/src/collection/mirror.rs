@@ -139,7 +139,7 @@ impl Head {
         // writes, and a fold here names a creation that the original does not.
         let is_unknown = |write: Stamp| write > ended && write.origin != own && sent.leaves_out(write);
         let has_unknown_write = self.latest.iter().any(is_unknown);
-        let has_unknown_creation = self.named > sent.named && self.written() > ended && self.base == Stamp::ZERO;
+        let has_unknown_creation = self.named > sent.named.max(ended) && self.base == Stamp::ZERO;
         let has_unknown_delete = self.cleared > sent.cleared && sent.named > self.greatest() && piece.is_all();
         // A write stays: changes wait for a staged copy, and are applied after it. They name fewer writes than the copy
         // has brought, although nothing was forgotten.

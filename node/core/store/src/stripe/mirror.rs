@@ -129,7 +129,7 @@ impl Stripe {
 
     /// Returns whether a piece shows that the original no longer has what an entry holds.
     #[inline]
-    fn is_forgotten_by(&self, &Arrival { at, content, .. }: &Arrival<'_>, held: Entry<'_>) -> bool {
+    fn is_forgotten_by(&self, &Arrival { at, content, now, .. }: &Arrival<'_>, held: Entry<'_>) -> bool {
         let sent = &content.head;
         let Some(stored) = self.stored(held) else {
             let is_named = || held.kind() != Kind::Tombstone && sent.latest.covers(held.stamp());
@@ -142,7 +142,10 @@ impl Stripe {
             let is_dropped = head.written().time <= sent.gone.time.min(sent.dropped.max(sent.lost));
             is_dropped && sent.is_partial() && !content.ends_only_seen && head.has_unsent(self.unsent_in(at.slot))
         };
-        head.is_forgotten_by(content, self.origin()) || is_evicted()
+        // Finality: the original forgets an expired collection, and its next change names no expiry.
+        let has_expired = head.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()))
+            && head.expiry_since() > sent.expiry_since().max(sent.cleared);
+        has_expired || head.is_forgotten_by(content, self.origin()) || is_evicted()
     }
 
     /// Drops an entry that the original has forgotten, perhaps `early`, or else has refused.

@@ -33,7 +33,9 @@ impl Terms<'_> {
     /// Agreement: a primary is cut off, the base of `seen` passes its last write, and it returns the write. The head
     /// shows that the write has not been here, and a source that has seen all removals vouches for it.
     pub(super) fn has_come(self, write: Stamp, facts: &Facts<'_>) -> bool {
-        let is_unnamed = || self.before.leaves_out(write) && !self.before.is_partial();
+        // Finality: a collection that has expired and was forgotten here names none of its writes either.
+        let is_same = !self.is_new && self.before.named == facts.content.head.named && !self.before.awaits_creation();
+        let is_unnamed = || is_same && self.before.leaves_out(write) && !self.before.is_partial();
         let is_vouched = || self.can_vouch && facts.source_is_as_current(Time::ZERO, self.gone);
         facts.has_seen(write) && (facts.has_origin_watermark(write) || !(is_unnamed() && is_vouched()))
     }

@@ -4,7 +4,7 @@ use clock::{Origin, RegionId, Stamp, Time};
 
 use super::Facts;
 use crate::{
-    collection::head::Head,
+    collection::{head::Head, leaf::Member},
     knowledge::Source,
     progress::{Seen, Trace, all_of, is_real},
     records::{bit, regions_of},
@@ -41,11 +41,11 @@ impl Facts<'_> {
     /// Returns whether a write to the key has come to the source of a whole copy.
     ///
     /// A write stays: the last write of a failed primary reaches one region, and the watermark of its successor
-    /// reaches another. That region's collection is older than the write, and does not name it.
+    /// reaches another. That region does not name the write, and an older member shows that it has not forgotten the key.
     pub(crate) fn source_has_got(&self, write @ Stamp { time, origin }: Stamp) -> bool {
-        let sent = &self.content.head;
         let has_watermark = |seen: &Seen| time <= seen.at(origin) && seen.at(origin) > seen.base();
-        let is_missed = || Stamp::ZERO < sent.named && sent.named < write && sent.leaves_out(write);
+        let is_older = |member: Member<'_>| member.value.is_some() && member.stamp < write;
+        let is_missed = || self.content.head.leaves_out(write) && self.content.leaf.members().any(is_older);
         self.source_has_seen(write) && (self.sender.seen.is_none_or(has_watermark) || !is_missed())
     }
 
