@@ -162,6 +162,9 @@ impl<'a, 'o> Collection<'a, 'o> {
         // So does a write that is evicted before it is sent.
         let is_unsent = |it: &&&Operation| matches!(it.action, Action::Add(..)) && order.misses.may_be_unsent(it);
         let unsent = all.iter().filter(is_unsent).map(|it| it.called).min();
+        let cleared = later.iter().copied().chain(expiries).filter_map(may_clear_from).min();
+        // A removed region brings the batch after the others have ended a later write of its `last`.
+        let outlived = cleared.filter(|_| history.was_in_flight_at_removal(write));
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));
         let shows = |it: &&Operation| std::ptr::eq(*it, write) || count(it) == Some(members_of(write, value));
         let is_owed =
@@ -173,11 +176,11 @@ impl<'a, 'o> Collection<'a, 'o> {
             ends: successors.iter().copied().filter(|it| clears(it) || removes(it) && removes_all(it)).collect(),
             successors,
             removed: first_removal(&removes),
-            last_removed: [first_removal(&|other| matches!(other.action, Action::Remove(..))), unsent]
+            last_removed: [first_removal(&|other| matches!(other.action, Action::Remove(..))), unsent, outlived]
                 .into_iter()
                 .flatten()
                 .min(),
-            cleared: later.iter().copied().chain(expiries).filter_map(may_clear_from).min(),
+            cleared,
             dropped: first(&|it| {
                 let creates = matches!(it.action, Action::Add(..)) && it.outcome != Outcome::Was(true);
                 creates && order.misses.may_lack(it.region, self.key)
