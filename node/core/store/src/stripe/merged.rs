@@ -85,7 +85,7 @@ impl Stripe {
         if merged.is_copying {
             let copying = self.collections.copying.entry(at).or_default();
             copying.until = now.after(COPY_PAUSE_MAX);
-            copying.has_floor |= content.head.gone > before.gone;
+            copying.is_regained |= content.head.gone > before.gone;
         }
         let ended = (!merged.is_copying && content.is_whole()).then(|| self.collections.copying.remove(&at)).flatten();
         if !merged.has_changed && ended.is_none() {
@@ -99,7 +99,7 @@ impl Stripe {
             return Ok(Outcome::Stale);
         }
         let head = &mut collection.head;
-        merged.is_regained |= ended.is_some_and(|copy| copy.has_floor);
+        merged.is_regained |= ended.is_some_and(|copy| copy.is_regained);
         head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
         if head.is_lacking() && !head.latest.covers(head.top) {
             // Finality: the entry is forgotten, and a copy of the slot has to get that floor.
@@ -172,8 +172,11 @@ impl Stripe {
                 self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             }
         }
-        if merged.is_regained_at_once || !merged.is_copying && (merged.is_regained || is_old) {
+        let is_regained = merged.is_regained || is_old;
+        if merged.is_regained_at_once || is_regained && !merged.is_copying {
             self.note_regained(at, now);
+        } else if is_regained {
+            self.collections.copying.entry(at).and_modify(|copy| copy.is_regained = true);
         }
     }
 

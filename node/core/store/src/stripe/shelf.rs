@@ -51,9 +51,9 @@ pub(super) struct Shelf {
 pub(super) struct Copying {
     /// Until when its key is kept for the next piece.
     pub(super) until: Time,
-    /// Whether it has a higher floor than the collection had. Its pieces may then drop members, for which no stamp
-    /// stands. So the mirrors get the collection again when the copy ends, even if another one ends it.
-    pub(super) has_floor: bool,
+    /// Whether its pieces may make a change for which no new stamp stands, such as dropping members under a higher
+    /// floor. The mirrors then get the collection again when the copy ends, even if another one ends it.
+    pub(super) is_regained: bool,
 }
 
 /// What the entry of a collection accounts for.

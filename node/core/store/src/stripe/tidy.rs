@@ -127,7 +127,7 @@ impl Stripe {
         let frontier = self.settings.frontier();
         let stalled: Vec<_> = self.collections.copying.extract_if(.., |_, copy| copy.until < frontier).collect();
         for (at, copy) in stalled {
-            if copy.has_floor {
+            if copy.is_regained {
                 self.note_regained(at, Time::ZERO);
             }
             for key in self.collections_at(at, |entry| entry.kind() != Kind::Value) {

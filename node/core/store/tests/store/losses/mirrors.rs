@@ -1,6 +1,9 @@
 //! A replica holds what its primary holds, although each expires and forgets in its own time.
 
-use node_protocol::{database::Database, slot::SlotSet};
+use node_protocol::{
+    database::Database,
+    slot::{SlotRange, SlotSet},
+};
 use node_store::{EvictionPolicy, Feed, FeedItem, Intake, Scope, Store};
 
 use super::{Link, evict, forget_early, members, node, replica_among, run, settle, tend};
@@ -496,4 +499,24 @@ fn replica_drops_expired_members_that_have_outlived_a_flush() {
     run(&primary, "SREM {t}k absent", 5_002);
     copy.flow(5_002);
     assert_eq!(members(&replica, 5_002), [""; 0]);
+}
+
+#[test]
+fn replica_gets_an_old_expiry_that_comes_with_the_first_piece_of_a_copy() {
+    let [primary, replica, other] = &nodes();
+    add_many(other, "{t}k", 1);
+    settle(&[primary, other], 2);
+    run(other, "PEXPIRE {t}k 60000", 5);
+    // A relay that has evicted the key passes on the watermark, but not the expiry.
+    (0..primary.stripes()).for_each(|it| primary.lock(it).advance_seen(&SlotRange::ALL, other.origin(), at_ms(6).wall));
+    Link::new(primary, replica, 7).flow(7);
+    let mut copy = Link::new(primary, replica, 7);
+    copy.flow(7);
+    let mut link = Link::new(other, primary, 8);
+    link.feed = Feed::clone_all(other, Scope::Region(other.origin().region()), primary.origin());
+    while !link.step(at_ms(8), 1, || {}) {
+        copy.flow(8);
+    }
+    copy.flow(9);
+    assert_eq!([primary, replica].map(|store| run(store, "PTTL {t}k", 9)), [[":59996"]; 2]);
 }
