@@ -16,7 +16,7 @@ use std::{
 use anyhow::Context;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 
 /// The suffix that turns the name of a region into a DNS name.
@@ -46,7 +46,7 @@ impl Authority {
     /// # Errors
     /// If the system provides no randomness, or the file cannot be written.
     pub fn create(name: &str, file: &Path) -> anyhow::Result<Self> {
-        let (params, key) = (params_of(name)?, KeyPair::generate()?);
+        let (params, key) = (params_of(name)?, new_key()?);
         let certificate = params.self_signed(&key)?.pem();
         write(file, &certificate)?;
         Ok(Self { issuer: Issuer::new(params, key), certificate })
@@ -102,7 +102,7 @@ impl Authority {
     }
 
     fn issue(&self, mut params: CertificateParams, cert_file: &Path, key_file: &Path) -> anyhow::Result<()> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // RFC 5280 asks for the identifiers of both keys, and strict verifiers insist.
         (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
@@ -111,6 +111,12 @@ impl Authority {
         write(cert_file, &cert.pem())?;
         write_secret(key_file, &key.serialize_pem())
     }
+}
+
+/// Returns a P-256 key. Handshakes with P-384, the library's default, take several times as long. A failover needs
+/// dozens of them, partly on the thread that answers heartbeats.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn params_of(name: &str) -> anyhow::Result<CertificateParams> {
@@ -153,7 +159,7 @@ mod tests {
 
     use geo_link::{TlsMaterial, tls};
 
-    use super::Authority;
+    use super::{Authority, KeyPair, PKCS_ECDSA_P256_SHA256, params_of};
 
     /// Creates a certificate for `region`, and returns it with its key and the authority's certificate.
     fn material(folder: &Path, authority: &Authority, region: &str) -> TlsMaterial {
@@ -161,6 +167,19 @@ mod tests {
         authority.certify(region, &cert, &key).unwrap();
         let [cert_pem, key_pem] = [cert, key].map(|file| fs::read(file).unwrap());
         TlsMaterial { cert_pem, key_pem, ca_pem: authority.certificate().into() }
+    }
+
+    #[test]
+    fn authority_with_a_key_of_another_curve_issues_valid_p256_certificates() {
+        let folder = tempfile::tempdir().unwrap();
+        let [ca, ca_key] = ["ca", "ca.key"].map(|name| folder.path().join(name));
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+        fs::write(&ca, params_of("Meridian regions").unwrap().self_signed(&key).unwrap().pem()).unwrap();
+        fs::write(&ca_key, key.serialize_pem()).unwrap();
+        let issued = material(folder.path(), &Authority::open("Meridian regions", &ca, &ca_key).unwrap(), "us-east");
+        tls::examine("us-east", &issued).unwrap();
+        let key = KeyPair::from_pem(str::from_utf8(&issued.key_pem).unwrap()).unwrap();
+        assert_eq!(key.algorithm(), &PKCS_ECDSA_P256_SHA256);
     }
 
     #[test]
