@@ -706,7 +706,9 @@ impl Receiver {
 
     /// Returns how long to wait until the pending batch is checked again.
     fn hold_left(&self, now: Now, last: Time) -> Duration {
-        last.since(now.wall.after(self.options.max_drift)).min(HOLD_RECHECK)
+        let limit = now.wall.after(self.options.max_drift);
+        // A time is finer than a duration, so the wait is rounded up.
+        (last.since(limit) + Duration::from_nanos((last > limit).into())).min(HOLD_RECHECK)
     }
 
     fn end(&mut self, end: StreamEnd) {

@@ -190,6 +190,16 @@ fn batch_from_the_future_is_held_reported_once_and_applied_when_due() {
 }
 
 #[test]
+fn timeout_of_a_held_batch_is_never_due_at_once() {
+    let mut receiver = streaming();
+    let future = START.wall.after(500 * MS).next();
+    receiver.handle_frame(START, FrameKind::Batch, &batch_of(1, &[record(future)])).unwrap();
+    assert!(!apply(&mut receiver, START));
+    let wait = receiver.poll_timeout(START).unwrap() - START.monotonic;
+    assert!(apply(&mut receiver, START.after(wait)), "still held after {wait:?}");
+}
+
+#[test]
 fn consecutive_short_waits_count_as_one_hold() {
     let mut receiver = streaming();
     let mut reports = 0;
