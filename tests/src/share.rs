@@ -8,6 +8,8 @@ use std::{
     thread,
 };
 
+use scenario::Scenario;
+
 /// How many lab processes may run at a time for each processor.
 const PROCESSES_PER_CPU: usize = 10;
 
@@ -21,6 +23,13 @@ impl Share {
     /// Waits until there is room for a lab with these arguments. A lab that is too large for the machine runs alone.
     pub(crate) fn wait_for(arguments: &[&str]) -> Self {
         Self::of(processes(arguments))
+    }
+
+    /// Waits until there is room for the lab of a scenario, and for the process that makes its load.
+    pub(crate) fn for_scenario(scenario: &Scenario) -> Self {
+        let lab = &scenario.lab;
+        let shape = [lab.primaries, lab.replicas, lab.gateways.unwrap_or(1)].map(usize::from);
+        Self::of(processes_of_shape(scenario.regions.len(), shape) + 1)
     }
 
     /// Waits until there is room for this many processes.
@@ -50,7 +59,12 @@ fn processes(arguments: &[&str]) -> usize {
     let count = |name, default| value(name).and_then(|count| count.parse().ok()).unwrap_or(default);
     let regions = value("--regions").map_or(3, |regions| regions.split(',').count());
     let gateways = if value("--gateways") == Some("embedded") { 0 } else { count("--gateways", 1) };
-    regions * (count("--primaries", 2) * (1 + count("--replicas", 1)) + gateways) + usize::from(regions > 1)
+    processes_of_shape(regions, [count("--primaries", 2), count("--replicas", 1), gateways])
+}
+
+/// Returns how many processes these regions have, with the WAN between them.
+fn processes_of_shape(regions: usize, [primaries, replicas, gateways]: [usize; 3]) -> usize {
+    regions * (primaries * (1 + replicas) + gateways) + usize::from(regions > 1)
 }
 
 #[cfg(test)]

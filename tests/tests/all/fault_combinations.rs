@@ -11,14 +11,10 @@
 //! a few run, chosen by the seed. `MERIDIAN_TEST_COMBINATIONS=all` runs all of them, and any other value runs those
 //! whose names contain it.
 
-use std::{
-    env, fmt, fs,
-    process::{Command, Stdio},
-    time::Instant,
-};
+use std::{env, fmt, fs, time::Instant};
 
-use anyhow::{Context, Result, ensure};
-use meridian_tests::{Seed, has_namespaces, meridian, note};
+use anyhow::{Result, ensure};
+use meridian_tests::{Seed, has_namespaces, note, run_scenario};
 use rand::{SeedableRng, seq::IndexedRandom};
 use rand_pcg::Pcg64Mcg;
 use scenario::Scenario;
@@ -84,7 +80,7 @@ fn regions_end_equal_and_correct_after_any_fault() -> Result<()> {
     let mut failed = Vec::new();
     for combination in &chosen {
         let started = Instant::now();
-        let outcome = run_scenario(combination, seed);
+        let outcome = run(combination, seed);
         let how = if outcome.is_ok() { "passed" } else { "FAILED" };
         note(&format!("{how} after {:>4.1} s: {}", started.elapsed().as_secs_f64(), name(combination)));
         if let Err(error) = outcome {
@@ -140,16 +136,13 @@ fn name(combination: &[FaultAt]) -> String {
     combination.iter().map(FaultAt::to_string).collect::<Vec<_>>().join(" and ")
 }
 
-fn run_scenario(combination: &[FaultAt], seed: Seed) -> Result<()> {
+fn run(combination: &[FaultAt], seed: Seed) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("combination.toml");
     fs::write(&file, text(combination))?;
-    let mut command = Command::new(meridian()?);
-    command.args(["lab", "--seed", &seed.to_string(), "--scenario"]).arg(&file).stdin(Stdio::null());
-    // Every step of a run has a time limit. A failed run leaves its folder, with a copy of the scenario.
-    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    ensure!(output.status.success(), "{}\n{said}", output.status);
+    // A failed run leaves its folder, with a copy of the scenario.
+    let outcome = run_scenario(&file, &["--seed", &seed.to_string()])?;
+    ensure!(outcome.code == Some(0), "exit code {:?}\n{}", outcome.code, outcome.said);
     Ok(())
 }
 

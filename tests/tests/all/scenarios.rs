@@ -7,18 +7,11 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Prometheus, has_namespaces, meridian};
+use meridian_tests::{Prometheus, ScenarioRun, has_namespaces, run_scenario};
 use scenario::Scenario;
-
-/// The result of a scenario run.
-struct Outcome {
-    code: Option<i32>,
-    said: String,
-}
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -103,7 +96,7 @@ fn an_invalid_scenario_is_refused_before_any_process_starts() -> Result<()> {
     let wrong = dir.path().join("wrong.toml");
     let text = fs::read_to_string(file("primary-killed"))?;
     fs::write(&wrong, text.replace("kill us-east/primary/1", "kill us-east/queen/1"))?;
-    let outcome = run_file(&wrong, &[])?;
+    let outcome = run_scenario(&wrong, &[])?;
     ensure!(outcome.code == Some(2) && outcome.said.contains("not a target"), "{}", outcome.said);
     ensure!(outcome.said.contains("wrong.toml:"), "the error has no line number: {}", outcome.said);
     Ok(())
@@ -150,15 +143,6 @@ fn file(name: &str) -> PathBuf {
     folder().join(format!("{name}.toml"))
 }
 
-fn run(name: &str, flags: &[&str]) -> Result<Outcome> {
-    run_file(&file(name), flags)
-}
-
-fn run_file(file: &Path, flags: &[&str]) -> Result<Outcome> {
-    let mut command = Command::new(meridian()?);
-    command.args(["lab", "--scenario"]).arg(file).args(flags).stdin(Stdio::null());
-    // Every step of a run has a time limit.
-    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    Ok(Outcome { code: output.status.code(), said })
+fn run(name: &str, flags: &[&str]) -> Result<ScenarioRun> {
+    run_scenario(&file(name), flags)
 }
