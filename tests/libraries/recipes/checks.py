@@ -21,6 +21,9 @@ from limits.storage import RedisStorage
 DEADLINE_SECONDS = 20
 """How long a condition may take to become true."""
 
+TIMEOUT_SECONDS = 60
+"""How long a client waits for a reply. Requests wait during a failover, for longer than some libraries do by default."""
+
 FULL_REGION = 1
 """The region whose memory is full for a while."""
 
@@ -47,14 +50,12 @@ class Recipe:
     """A recipe in all regions. Only a full region may refuse a step."""
 
     name: str
-    options: dict[str, Any] = {}
-    """The settings of its clients."""
     steps_min = 0
     """Up to how many steps it takes after the faults."""
 
     def __init__(self, addresses: list[str]) -> None:
-        self.urls = [f'redis://{address}' for address in addresses]
-        self.clients = [redis.Redis.from_url(url, **self.options) for url in self.urls]
+        self.urls = [f'redis://{address}?socket_timeout={TIMEOUT_SECONDS}' for address in addresses]
+        self.clients = [redis.Redis.from_url(url) for url in self.urls]
         self.loops = [asyncio.new_event_loop() for _ in addresses]
         self.numbers = itertools.count()
         self.steps = [0] * len(addresses)
@@ -67,7 +68,7 @@ class Recipe:
             self.steps[region] += 1
         except Exception as error:
             if not self.may_fail(region, error):
-                self.errors.append(f'{region}: {error!r} {error}')
+                self.errors.append(f'{region}: {error!r} {error} after {error.__context__!r}')
 
     def may_fail(self, region: int, error: Exception) -> bool:
         return region == FULL_REGION and is_refusal(error)
@@ -274,8 +275,8 @@ class Queues(Recipe):
         self.queues = [guide.open_queue(client) for client in self.clients]
         self.tasks = [queue.task()(send) for queue in self.queues]
 
-    def work(self) -> list[int]:
-        while task := self.queues[0].dequeue():
+    def work(self, jobs_max: int | None = None) -> list[int]:
+        for task in itertools.islice(iter(self.queues[0].dequeue, None), jobs_max):
             self.queues[0].execute(task)
         return sorted(self.done)
 
@@ -283,7 +284,8 @@ class Queues(Recipe):
         self.tasks[region](number)
         self.added.append(number)
         if region == 0:
-            self.work()
+            # On a busy machine the queue never runs empty.
+            self.work(jobs_max=5)
 
     def check(self) -> None:
         until(self.work, sorted(self.added))
@@ -292,8 +294,6 @@ class Queues(Recipe):
 class RecipeWithHome(Recipe):
     """A recipe whose keys have their home in the first region, which fails over. Others may have no way there."""
 
-    # Its writes wait during that failover.
-    options = {'socket_timeout': 60}
     steps_min = 20
 
     def may_fail(self, region: int, error: Exception) -> bool:
