@@ -73,6 +73,8 @@ struct Batch<'a> {
     removed: Option<Duration>,
     last_removed: Option<Duration>,
     cleared: Option<Duration>,
+    /// Whether a removal may take only the members of some steps.
+    may_be_cut: bool,
     /// The earliest write that may have begun a remainder without it.
     dropped: Option<Duration>,
     /// The operations that show that a region had all of it, and the reads that found the key without it after that.
@@ -154,9 +156,11 @@ impl<'a, 'o> Collection<'a, 'o> {
         let successors: Vec<_> = successors.filter(stays).filter(is_linked).collect();
         let first =
             |is_one: &dyn Fn(&Operation) -> bool| later.iter().filter(|it| is_one(it)).map(|it| it.called).min();
-        // A removal that is forgotten early also ends a later write of its member.
+        // The trace of a removal rounds its time up, so it also ends a write that comes just after it.
+        let is_close = |it: &Operation| write.called <= it.returned + history.max_drift + history.apart();
         let first_removal = |is_one: &dyn Fn(&Operation) -> bool| {
-            let any = all.iter().filter(|it| history.forgets_early && it.may_have_written() && is_one(it));
+            let any =
+                all.iter().filter(|it| history.forgets_early && it.may_have_written() && is_close(it) && is_one(it));
             any.map(|it| it.called).chain(first(is_one)).min()
         };
         // So does a write that is evicted before it is sent.
@@ -171,16 +175,21 @@ impl<'a, 'o> Collection<'a, 'o> {
             |it: &&Operation| !history.was_in_flight_at_removal(write) && !history.may_be_only_at_absent(write, it);
         let shown: Vec<_> = all.iter().copied().filter(is_owed).filter(shows).filter(stays).collect();
         let was_shown = |read: &Operation| shown.iter().any(|shown| self.is_known(shown, read));
+        let removed = first_removal(&removes);
+        // A removal from a list takes what has arrived of a batch. A stranger may forget a removal between two steps.
+        let may_be_cut = type_of(write) == Some(Type::List) && removed.is_some()
+            || later.iter().any(|it| removes(it) && history.may_be_unknown(write, it));
         Batch {
             write,
             ends: successors.iter().copied().filter(|it| clears(it) || removes(it) && removes_all(it)).collect(),
             successors,
-            removed: first_removal(&removes),
+            removed,
             last_removed: [first_removal(&|other| matches!(other.action, Action::Remove(..))), unsent, outlived]
                 .into_iter()
                 .flatten()
                 .min(),
             cleared,
+            may_be_cut,
             dropped: first(&|it| {
                 let creates = matches!(it.action, Action::Add(..)) && it.outcome != Outcome::Was(true);
                 creates && order.misses.may_lack(it.region, self.key)
@@ -229,11 +238,9 @@ impl<'a, 'o> Collection<'a, 'o> {
         if let Some(end) = batch.ends.iter().chain(missed).find(is_known) {
             return Err(("a batch is there after its end".to_owned(), vec![batch.write, end]));
         }
-        // A removal from a list takes what has arrived of a batch.
-        let is_cut = type_of(batch.write) == Some(Type::List) && batch.removed.is_some();
         // Doubt removes single members.
         let is_doubted = self.history.forgets_early && batch.removed.is_some();
-        if !(is_whole || is_doubted || self.is_in_steps(reading) || is_cut && self.steps_from < reading.at) {
+        if !(is_whole || is_doubted || self.is_in_steps(reading) || batch.may_be_cut && self.steps_from < reading.at) {
             return Err(("a part of a batch is served".to_owned(), vec![batch.write]));
         }
         Ok(())
@@ -348,7 +355,9 @@ fn count_of(found: &Found, value: ValueId) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::judge;
+    use std::time::Duration;
+
+    use super::{PIECE_MEMBERS, judge};
     use crate::{
         history::{Action, Found, Outcome},
         members::Type,
@@ -408,5 +417,21 @@ mod tests {
         let Some(Found::Members(members)) = &mut scribe.history.last[0].found else { panic!("it has members") };
         members.batches[0].1 -= 1;
         assert_eq!(scribe.complaints(judge), 1);
+    }
+
+    #[test]
+    fn a_part_of_a_large_batch_stays_only_if_it_was_removed_before_the_first_link() {
+        let large = (1..1_000).find(|number| value(*number).members() > PIECE_MEMBERS).unwrap();
+        let complaints = |joined_ms| {
+            let mut scribe = HistoryBuilder { key: MEMBERS, ..HistoryBuilder::default() };
+            scribe.history.joined = Some((THERE, Duration::from_millis(joined_ms)));
+            scribe.add(HERE, 10, large, Type::Set);
+            scribe.note(THERE, 40..41, Action::Remove(value(large), Type::Set), Outcome::Number(0));
+            scribe.ends_with_members(Type::Set, &[large]);
+            let Some(Found::Members(members)) = &mut scribe.history.last[0].found else { panic!("it has members") };
+            members.batches[0].1 -= PIECE_MEMBERS;
+            scribe.complaints(judge)
+        };
+        assert_eq!([30, 50].map(complaints), [1, 0]);
     }
 }

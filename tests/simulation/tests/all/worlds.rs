@@ -395,7 +395,7 @@ shows! {
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 47,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
-    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 12,
+    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
     seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 71,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,

@@ -120,11 +120,10 @@ impl Head {
     /// Returns whether the head of a later copy only names further writes, and has ended nothing more.
     #[inline]
     fn is_continued_by(&self, sent: &Self) -> bool {
-        let kept = |head: &Self| head.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp);
         (sent.cleared, sent.born, sent.named) == (self.cleared, self.born, self.named)
             && (sent.expiry, sent.expiry_stamp, sent.extended) == (self.expiry, self.expiry_stamp, self.extended)
             && (sent.kept == self.kept
-                || kept(sent) > kept(self).max(self.gone).max(self.cleared).max(self.expiry_stamp))
+                || sent.kept_stamp() > self.kept_stamp().max(self.gone).max(self.cleared).max(self.expiry_stamp))
             && (sent.gone <= self.gone && sent.resent <= self.resent && sent.is_anew <= self.is_anew)
             && (sent.lacks.0.is_empty() && sent.lost.max(sent.dropped) == Time::ZERO)
             && self.latest.iter().all(|write| sent.latest.covers(write))

@@ -253,6 +253,12 @@ impl Head {
         self.kept.filter(|_| self.expiry_stamp == Stamp::ZERO).map_or(self.expiry_stamp, |(stamp, _)| stamp)
     }
 
+    /// Returns the stamp of the latest write that has [kept](Self::kept) an expiry; zero if there is none.
+    #[inline]
+    pub(super) fn kept_stamp(&self) -> Stamp {
+        self.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp)
+    }
+
     /// As [`expiry_since`](Self::expiry_since), or the stamp of a later extension of a counter's string.
     pub(crate) fn expiry_given(&self) -> Stamp {
         self.expiry_since().max(self.extended)

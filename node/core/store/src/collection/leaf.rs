@@ -25,7 +25,8 @@ use super::{
 use crate::{
     cpu::same_key,
     limits::REMOVED_MEMBER_BYTES,
-    records::{Expiry, bit},
+    progress::Trace,
+    records::{Expiry, regions_of},
 };
 
 const CLASS_SHIFT: u32 = 5;
@@ -66,9 +67,11 @@ impl<'a> Member<'a> {
         condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
     }
 
-    /// Returns the regions of those writes, with one bit for each id.
-    pub(super) fn writers(self) -> u64 {
-        Tally::of(Some(self)).writes().chain([self.stamp]).fold(0, |regions, it| regions | bit(it.origin.region()))
+    /// Returns the traces that the member of a key leaves: one for each region that has made one of those writes.
+    pub(crate) fn traces(self, key: Trace) -> impl Iterator<Item = Trace> {
+        let tally = Tally::of(Some(self));
+        let writers = regions_of(tally.writes().chain([self.stamp]).map(|write| write.origin));
+        key.until(tally.latest_drained().unwrap_or_else(|| self.removed_at())).of_member(&self.name, writers)
     }
 
     /// Returns the member as a plain write with this stamp, unless it is later.

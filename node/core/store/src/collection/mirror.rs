@@ -146,6 +146,14 @@ impl Head {
         (has_unknown_write || has_unknown_creation) && self.copied.is_none() || has_unknown_delete
     }
 
+    /// Returns whether this head has the write that the expiry of a mirror's head comes from, or has replaced it.
+    pub(crate) fn has_reached_expiry_of(&self, held: &Self) -> bool {
+        // A write stays: a write keeps an expiry, and then an older extension arrives. That one counts, and the kept one
+        // is still there.
+        let kept = if held.expiry_stamp == Stamp::ZERO { self.kept_stamp() } else { Stamp::ZERO };
+        held.expiry_since() <= self.expiry_since().max(kept).max(self.cleared)
+    }
+
     /// Returns the head of a mirror after a piece that has all live members in a `range`, or else only changes.
     #[inline]
     fn mirrored(&self, piece: &Content<'_>, range: Option<Range<'_>>) -> Self {

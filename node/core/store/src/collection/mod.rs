@@ -234,7 +234,7 @@ impl Collection {
         traces: &mut Vec<Trace>,
     ) -> (Stamp, bool) {
         let mut trace = |member: Member<'_>| {
-            of_key.into_iter().for_each(|key| traces.extend(key.of_member(&member.name, member.writers())));
+            traces.extend(of_key.into_iter().flat_map(|key| member.traces(key)));
         };
         let (greatest, is_more_due) = self.members.purge(until, leaves_max, &mut trace);
         self.head.gone = self.head.gone.max(greatest);

@@ -80,16 +80,14 @@ impl Stored<'_> {
         })
     }
 
-    /// Visits the members that were removed after the settled time, or that an unsent write may have overwritten. Gives
-    /// the name of each, the regions that have written it, and whether it is live. Stops when a visit returns false.
-    pub(crate) fn visit_ended(&self, unsent: Unsent, mut visit: impl FnMut(&[u8], u64, bool) -> bool) {
+    /// Visits the members that were removed after the settled time, or that an unsent write may have overwritten. Stops
+    /// when a visit returns false.
+    pub(crate) fn visit_ended(&self, unsent: Unsent, mut visit: impl FnMut(Member<'_>) -> bool) {
         let is_ended = |member: &Member<'_>| match member.value {
             None => member.stamp.time > unsent.after,
             Some(_) => member.has_write(|it| unsent.has(it)) && !only_adds(self.shape(), *member, unsent.after),
         };
-        self.view().changes(&Place::default(), (unsent.after, 0), |members| {
-            members.filter(is_ended).all(|member| visit(&member.name, member.writers(), member.value.is_some()))
-        });
+        self.view().changes(&Place::default(), (unsent.after, 0), |members| members.filter(is_ended).all(&mut visit));
     }
 }
 

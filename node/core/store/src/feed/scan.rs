@@ -39,7 +39,7 @@ use super::{
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
-    progress::{Known, Seen, SeenTable, Traces, Untraced, is_real},
+    progress::{Forgotten, Known, Seen, SeenTable, Traces, Untraced, is_real},
     records::{Address, Kind, Sabotage, bit},
     stripe::{ScanPosition, Stretch, Stripe},
 };
@@ -87,7 +87,18 @@ enum Stage {
     /// A piece was sent.
     Sending,
     /// Only the rest of large collections is left to send.
-    Ending,
+    Ending(Floor),
+}
+
+/// What a slot had forgotten when its scan had sent all keys.
+///
+/// Finality: a key is sent, deleted and forgotten while the large collections follow. With the later floor, the consumer
+/// would keep the key and count that delete as applied.
+#[derive(Debug)]
+struct Floor {
+    stamp: Stamp,
+    /// What it stands for, if the scan is whole and the floor is above zero.
+    forgotten: Option<Forgotten>,
 }
 
 #[derive(Debug)]
@@ -132,19 +143,26 @@ impl Lane {
         let has_all = stripe.knowledge.has_welcomed_before(self.caught_up);
         let is_sent = scan.step(stripe, context, if has_all { self.caught_up } else { Time::ZERO }, &mut looks, emit);
         self.jobs.take_over(context);
-        let has_forgotten = scan.whole && stripe.floor(scan.slot) > Stamp::ZERO;
-        let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
+        let has_just_sent = is_sent && !scan.has_sent_keys();
+        if has_just_sent {
+            let stamp = stripe.floor(scan.slot);
+            let forgotten = (scan.whole && stamp > Stamp::ZERO).then(|| stripe.knowledge.forgotten(scan.slot));
+            scan.stage = Stage::Ending(Floor { stamp, forgotten });
+        }
         if is_sent && (has_just_sent || self.jobs.is_empty()) {
             scan.tell_traces(stripe, context, usize::MAX, emit);
         }
-        if has_just_sent && has_forgotten && !self.jobs.is_empty() {
-            // All keys were named, so the forgotten ones end in this run, and not after the large collections.
-            emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.knowledge.forgotten(scan.slot) });
-        }
-        if !is_sent || !self.jobs.is_empty() {
-            self.scan = Some(scan);
-            return looks;
-        }
+        let floor = match scan.stage {
+            Stage::Ending(floor) if self.jobs.is_empty() => floor,
+            _ => {
+                if has_just_sent && let Stage::Ending(Floor { forgotten: Some(forgotten), .. }) = &scan.stage {
+                    // All keys were named, so the forgotten ones end in this run, and not after the large collections.
+                    emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: forgotten.clone() });
+                }
+                self.scan = Some(scan);
+                return looks;
+            }
+        };
         let Scan { slot, whole, seen: mut claimed, mut held_back, .. } = scan;
         if let declined @ 1.. = context.relay.declined() {
             (claimed, held_back) = (context.relay.limit(&claimed, &seen.of(slot)), held_back | declined);
@@ -160,11 +178,11 @@ impl Lane {
                 emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
             }
         }
-        if has_forgotten {
-            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.knowledge.forgotten(slot) });
+        if let Some(forgotten) = floor.forgotten {
+            emit(&FeedItem::SlotForgotten { slot, forgotten });
         }
         claims.push((slot, claimed.clone()));
-        emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
+        emit(&FeedItem::SlotEnd { slot, floor: whole.then_some(floor.stamp), seen: claimed });
         looks
     }
 }
@@ -240,7 +258,7 @@ impl Scan {
 
     /// Returns whether only the rest of large collections is left to send.
     pub(super) const fn has_sent_keys(&self) -> bool {
-        matches!(self.stage, Stage::Ending)
+        matches!(self.stage, Stage::Ending(_))
     }
 
     /// Returns whether something that the consumer may hold was forgotten here, or was dropped because the slot arrived
@@ -345,7 +363,7 @@ impl Scan {
                 tell_traces(&mut self.telling, (stripe, slot), context, RETOLD_TRACE_BYTES_MAX, emit);
                 PIECE
             }
-            Stage::Ending => return true,
+            Stage::Ending(_) => return true,
         };
         let stopped = stripe.scan_slot(slot, self.position, limits, |entry| {
             *looks += 1;

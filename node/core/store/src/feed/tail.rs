@@ -35,7 +35,7 @@ use crate::{
     },
     memory::{Entry, Item, LogPosition, Subject},
     progress::{SeenTable, Trace, Traces},
-    records::{Sabotage, bit},
+    records::{Address, Sabotage, bit},
     stripe::{News, Stripe},
 };
 
@@ -291,9 +291,21 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             Subject::Reset(_) => context.reports_others(),
             // A copy may still hold members of a collection that has ended here without a write.
             Subject::Regained(at) if context.copies_fills() && stripe.entries_at(at).next().is_none() => is_news,
-            Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.resends.due(slot),
+            Subject::Regained(at) => {
+                self.overlap.is_some() && item.stamp().time <= stripe.resends.due(slot) || self.relays_floor(at)
+            }
             Subject::Flush | Subject::Eviction(_) => false,
         }
+    }
+
+    /// Returns whether a collection has a floor that the consumer has not seen of a relayed region.
+    ///
+    /// Agreement: a copy arrives in pieces, and this node relays the collection in between. A later piece drops members
+    /// without any stamp. The consumer would keep them, and then get the watermark of their removal.
+    fn relays_floor(&self, at: Address) -> bool {
+        let carried @ 1.. = self.context.relay.carried() else { return false };
+        let mut collections = self.stripe.entries_at(at).filter_map(|entry| self.stripe.stored(entry));
+        collections.any(|stored| stored.head().gone.time > self.seen.least_of_regions(at.slot, carried))
     }
 
     /// Sends the present state of what the items of a slot name. Returns the position after the last one.

@@ -107,7 +107,7 @@ impl Knowledge {
         let Lists { slots, bytes } = &mut self.lists;
         let list = slots.entry(slot).or_insert_with(|| {
             *bytes += size_of::<Traces>();
-            Traces::default()
+            Traces::untimed()
         });
         *bytes -= list.bytes();
         add(list);

@@ -42,19 +42,19 @@ impl Knowledge {
 
     /// As [`floor_of`](Self::floor_of), for a member without a trace, in a collection of this form.
     pub(crate) fn floor_of_member(&self, slot: Slot, (key, form): (&[u8], Form), has_had: bool, floor: Stamp) -> Stamp {
-        if self.traces(slot).is_some_and(|traces| traces.is_only_changed(Trace::of_key(key), [u64::MAX; 2], form)) {
-            return self.floor_parts(slot).untraced().of_key(self.list(slot), key).part_of(floor, has_had);
-        }
-        self.floor_of(slot, key, has_had, floor)
+        let (trace, all) = (Trace::of_key(key), [u64::MAX; 2]);
+        let Some(traces) = self.traces(slot).filter(|traces| traces.is_only_changed(trace, form)) else {
+            return self.floor_of(slot, key, has_had, floor);
+        };
+        let ended = traces.end_until(trace, all).map_or(Stamp::ZERO, |until| floor.min(Stamp::last_at(until)));
+        self.floor_parts(slot).untraced().of_key(self.list(slot), key).part_of(floor, has_had).max(ended)
     }
 
     /// Returns the part of a collection's `floor` up to which a removal of this member may be forgotten here.
     pub(crate) fn floor_of_name(&self, slot: Slot, (key, form): (&[u8], Form), name: &[u8], floor: Stamp) -> Stamp {
-        if self.traces(slot).is_some_and(|traces| traces.has_member(key, name, u64::MAX)) {
-            return floor;
-        }
-        let settled = Stamp::last_at(self.settings.frontier()).min(floor);
-        self.floor_of_member(slot, (key, form), true, floor).max(settled)
+        let traced = self.traces(slot).and_then(|traces| traces.member_until(key, name, u64::MAX));
+        let until = self.settings.frontier().max(traced.unwrap_or_default());
+        self.floor_of_member(slot, (key, form), true, floor).max(Stamp::last_at(until).min(floor))
     }
 
     /// Returns the part of a slot's `floor` that counts for a record with the stamp `write`.
@@ -67,25 +67,19 @@ impl Knowledge {
         self.untraced_for(slot, key, writers).part_of(floor, self.has_had(slot, write))
     }
 
-    /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all,
-    /// or else all up to the latest confirmed trace.
+    /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all up
+    /// to the time of the trace.
     #[inline]
     pub(crate) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
         let floor = self.floor_parts(slot);
         let all = Untraced { stamp: Stamp::last_at(Time::MAX), lost: floor.lost(), ..floor.untraced() };
         let Some(traces) = self.traces(slot) else { return all.of_key(self.list(slot), key) };
         let (untraced, key) = (floor.untraced().of_key(self.list(slot), key), Trace::of_key(key));
-        let until = if traces.has_key_by(key, [writers, 0]) {
-            Time::MAX
-        } else if traces.confirmed > Time::ZERO && traces.has_key_by(key, [0, writers]) {
-            traces.confirmed
-        } else {
-            return untraced;
-        };
+        let Some(until) = traces.key_until(key, [writers; 2]) else { return untraced };
         // A write stays: a collection that has only run empty has lost no write. If it counted as lost, the members
         // that arrive later would be hidden.
-        let lost =
-            if traces.has_end_by(key, [writers; 2]) || traces.has_loss(key) { floor.lost() } else { untraced.lost };
+        let traced = traces.end_until(key, [writers; 2]).max(traces.loss_until(key)).unwrap_or_default();
+        let lost = untraced.lost.max(traced.min(floor.lost()));
         let Untraced { stamp, early, .. } = floor.untraced();
         Untraced { stamp: stamp.max(Stamp::last_at(until)), early: early.max(until), lost, ..all }
     }
@@ -157,7 +151,7 @@ impl Knowledge {
         if self.settings.frontier() < self.traces.due {
             return;
         }
-        let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
+        let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest()));
         let is_passed = |&(slot, time): &(Slot, Time)| {
             is_hold_over(time) && self.is_behind_frontier(slot, time) && !self.traces_deletes(slot)
         };
@@ -177,16 +171,17 @@ impl Knowledge {
     /// Gives up the traces of a slot, so that its floor counts for all keys. Returns the time of the latest.
     pub(super) fn drop_traces(&mut self, slot: Slot) -> Time {
         let Some(traces) = self.traces.slots.remove(&slot) else { return Time::ZERO };
-        self.floor_mut(slot).note_untraced(Stamp::last_at(traces.latest));
+        self.floor_mut(slot).note_untraced(Stamp::last_at(traces.latest()));
         self.note_lost(slot, self.floor_parts(slot).lost(), false);
         self.count_traces(traces.bytes(), 0);
-        traces.latest
+        traces.latest()
     }
 
     /// Lowers the times of all that was forgotten to `limit` at most.
     pub(super) fn lower_traces(&mut self, limit: Time) {
-        for traces in self.traces.slots.values_mut() {
-            (traces.latest, traces.confirmed) = (traces.latest.min(limit), traces.confirmed.min(limit));
+        let later = self.traces.slots.iter().filter(|(_, traces)| traces.latest() > limit);
+        for slot in later.map(|(slot, _)| *slot).collect::<Vec<_>>() {
+            self.change_traces(slot, |traces| traces.lower_to(limit));
         }
         self.floors.iter_mut().for_each(|floor| floor.lower_untraced(Stamp::last_at(limit)));
         self.traces.due = Time::ZERO;
@@ -209,12 +204,13 @@ impl Knowledge {
     }
 
     fn change_traces<T>(&mut self, slot: Slot, change: impl FnOnce(&mut Traces) -> T) -> T {
-        let traces = self.traces.slots.entry(slot).or_default();
+        let first = if self.settings.is_sabotaged(Sabotage::UntimedTraces) { Traces::untimed } else { Traces::default };
+        let traces = self.traces.slots.entry(slot).or_insert_with(first);
         let (before, result) = (traces.bytes(), change(traces));
         let after = traces.bytes();
         self.traces.changes += 1;
         traces.version = self.traces.changes;
-        self.traces.due = self.traces.due.min(traces.latest);
+        self.traces.due = self.traces.due.min(traces.latest());
         self.count_traces(before, after);
         result
     }

@@ -3,7 +3,7 @@
 //! A floor says that something was forgotten, but not whether that matters. It matters only between two nodes of which
 //! one has forgotten a record that the other has not seen. Then the other may hold an older value of that key.
 //! Values up to the time of such a record are *in doubt*; later ones are not. A record that is forgotten early leaves a
-//! [trace](super::traces) of its key, and only keys with a trace are in doubt because of it.
+//! [trace](super::traces) of its key, which limits the doubt to that key and to its own time.
 //!
 //! Both ends of a feed ask this question:
 //! - A slot arrives whole. The receiver drops the values in doubt that the source did not send (`whole`).
@@ -51,7 +51,12 @@ pub(crate) fn is_real(origin: Origin) -> bool {
 impl Forgotten {
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(crate) fn doubt(&self, seen: &Seen) -> Time {
-        self.doubt_under(|_| Time::MAX, seen)
+        self.doubt_until(Time::MAX, seen)
+    }
+
+    /// As [`doubt`](Self::doubt), for the records up to a time.
+    pub(crate) fn doubt_until(&self, until: Time, seen: &Seen) -> Time {
+        self.doubt_under(|_| until, seen)
     }
 
     /// Returns whether some record was forgotten early, and is still noted under its origin.

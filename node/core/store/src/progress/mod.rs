@@ -8,6 +8,7 @@ mod known;
 mod matrix;
 mod relayed;
 mod seen;
+mod sketch;
 mod succession;
 mod traces;
 

@@ -66,4 +66,6 @@ pub enum Sabotage {
     IgnoresPromises,
     /// Patches are folded without waiting for the writes that were concurrent with them.
     FoldsAtOnce,
+    /// Traces have no times, as after they have shrunk. That may cost later writes, but breaks no other invariant.
+    UntimedTraces,
 }

@@ -106,7 +106,7 @@ pub struct Settings {
     /// Whether one waits for the next change that this region has stamped.
     pub(crate) own_news: News,
     #[cfg(feature = "sabotage")]
-    sabotage: AtomicU8,
+    sabotage: AtomicU64,
 }
 
 impl Default for Settings {
@@ -161,7 +161,7 @@ impl Default for Settings {
             news: News::new(),
             own_news: News::new(),
             #[cfg(feature = "sabotage")]
-            sabotage: AtomicU8::new(0),
+            sabotage: AtomicU64::new(0),
         }
     }
 }
@@ -302,13 +302,13 @@ impl Settings {
     /// Returns whether this rule is broken on purpose.
     #[cfg(feature = "sabotage")]
     pub(crate) fn is_sabotaged(&self, rule: Sabotage) -> bool {
-        self.sabotage.load(Relaxed) == rule as u8
+        self.sabotage.load(Relaxed) >> rule as u8 & 1 == 1
     }
 
-    /// Breaks a rule.
+    /// Breaks one more rule.
     #[cfg(feature = "sabotage")]
     pub fn sabotage(&self, rule: Sabotage) {
-        self.sabotage.store(rule as u8, Relaxed);
+        self.sabotage.fetch_or(1 << rule as u8, Relaxed);
     }
 
     /// Returns whether expired values stay, although no reader sees them.

@@ -36,6 +36,7 @@ impl<'a> Arrival<'a> {
             is_absent,
             has_foreign: has_third && held.latest.iter().any(|it| it.origin.region() != stripe.origin().region()),
             is_overdue: stripe.lacks.is_overdue(slot, key, now),
+            now,
         }
     }
 

@@ -143,8 +143,8 @@ impl Stripe {
             is_dropped && sent.is_partial() && !content.ends_only_seen && head.has_unsent(self.unsent_in(at.slot))
         };
         // Finality: the original forgets an expired collection, and its next change names no expiry.
-        let has_expired = head.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()))
-            && head.expiry_since() > sent.expiry_since().max(sent.cleared);
+        let has_expired =
+            head.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms())) && !sent.has_reached_expiry_of(head);
         has_expired || head.is_forgotten_by(content, self.origin()) || is_evicted()
     }
 

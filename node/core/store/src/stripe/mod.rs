@@ -29,6 +29,7 @@ pub(super) mod flush;
 mod folds;
 mod forget;
 mod hidden;
+mod judge;
 pub(super) mod lacks;
 mod large;
 mod lookup;

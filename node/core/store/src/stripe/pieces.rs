@@ -413,8 +413,8 @@ impl Stripe {
         // Finality: the source forgets a removed member and keeps its key, so the floor of its slot does not rise. Once
         // the collection lacks a part here, a third region could bring that member.
         let traces = end.told.map(|told| &told.traces).filter(|traces| traces.may_have_members());
-        let floor = traces.map_or(end.floor, |traces| end.floor.max(Stamp::last_at(traces.latest)));
-        if doubt > Time::ZERO && stored.has_any_until(doubt) {
+        let floor = traces.map_or(end.floor, |traces| end.floor.max(Stamp::last_at(traces.latest())));
+        if doubt > Time::ZERO && stored.has_any_until(doubt.max(lost)) {
             self.drop_older(at, key, doubt.max(lost), WholeEnd { floor, ..end });
             if is_value && (is_lost && end.source == Source::Region || self.is_listed_for(key, end)) {
                 self.ask_for(slot, key, before.top, end.now);

@@ -310,7 +310,7 @@ impl Stripe {
     #[inline]
     pub(crate) fn is_traced(&self, item: Item) -> bool {
         let is_under =
-            |at: &Address| self.knowledge.traces(at.slot).is_some_and(|traces| item.stamp().time <= traces.latest);
+            |at: &Address| self.knowledge.traces(at.slot).is_some_and(|traces| item.stamp().time <= traces.latest());
         let has_purged = |held| self.stored(held).is_some_and(|stored| item.stamp() <= stored.head().gone);
         item.address().filter(is_under).is_some_and(|at| self.entries_at(at).any(has_purged))
     }

@@ -14,19 +14,19 @@
 //! receiver asks the other regions for it.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     time::Duration,
 };
 
-use clock::{Origin, RegionId, Stamp, Time};
+use clock::{Origin, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::Stripe;
+use super::{Stripe, judge::Judge};
 use crate::{
     knowledge::Source,
     memory::{Entry, Handle},
-    progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, Kind, Part, Reach, Sabotage, regions_of},
+    progress::{Forgotten, Known, Matrix, Seen, Told, all_of},
+    records::{Address, Kind, Part, Sabotage, regions_of},
 };
 
 /// The keys that a source has sent.
@@ -66,104 +66,21 @@ pub(crate) struct WholeEnd<'a> {
     pub(crate) now: Time,
 }
 
-/// The times up to which entries are in doubt; zero where none is.
-#[derive(Clone, Copy)]
-struct Doubts {
-    /// Records of keys whose values reach all regions.
-    records: Time,
-    /// Fills and collections of those keys. Not even an older source has been sent all of them.
-    fills: Time,
-    /// Records and fills of keys whose values reach some regions, or none.
-    withheld: Time,
-}
-
-/// Decides which entries of a slot are in doubt.
-struct Judge<'a> {
-    /// For the entries that this region has stamped, except shared strings, and for tombstones and markers.
-    own: Doubts,
-    others: Doubts,
-    /// The traces of the source, and `[own, others]` for the keys without a trace: first for the keys that may be on
-    /// the source's list for absent regions, then for the rest.
-    untraced: Option<(&'a Told, [[Doubts; 2]; 2])>,
-    /// The regions of which the source has forgotten writes that have not come here, with one bit for each id:
-    /// any writes, and those up to its latest confirmed trace.
-    unseen: [u64; 2],
-    /// The unsent collections that the source has only [changed](super::changed). Their keys count as without a trace.
-    changed: BTreeSet<Box<[u8]>>,
-    /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
-    known: &'a Known,
-    /// Whether keys that never leave their region can be in doubt.
-    has_local: bool,
-    /// The source may only have evicted values up to this time, so another region may still have them.
-    lost: Time,
-}
-
-impl Judge<'_> {
-    /// Returns what counts for a key of which the source has no trace.
-    fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
-        let is_untraced =
-            |told: &Told| !told.traces.has_key_by(Trace::of_key(key), self.unseen) || self.changed.contains(key);
-        let (told, doubts) = self.untraced.filter(|(told, _)| is_untraced(told))?;
-        Some((told, doubts[usize::from(told.untraced_of(key).stamp != told.untraced.stamp)]))
-    }
-
-    /// Returns whether the source has forgotten a key only after all regions had seen it. This node was absent then, or
-    /// has lost data. Its doubt is its own: a trace would cost the other regions a key that the source has only evicted.
-    fn is_settled(&self, key: &[u8]) -> bool {
-        self.without_trace(key).is_some_and(|(told, _)| told.untraced.early == Time::ZERO)
-    }
-
-    /// Returns the time up to which the source may have ended the writes of a region to a key.
-    fn limit(&self, key: &[u8], region: RegionId) -> Time {
-        match (self.untraced, self.without_trace(key)) {
-            (Some(_), None) => Time::MAX,
-            (_, untraced) => self.known.of(region).max(untraced.map_or(Time::ZERO, |(told, _)| told.untraced.early)),
-        }
-    }
-}
-
 impl Stripe {
     /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
     pub(crate) fn finish_whole(&mut self, slot: Slot, whole: &Whole, end: WholeEnd<'_>, matrix: &Matrix) {
         if end.source == Source::Original {
             return self.mirror_whole(slot, whole, end);
         }
-        let WholeEnd { source, floor, forgotten, is_exact, seen, .. } = end;
-        let doubts_at = |forgotten: &Forgotten, has: &Seen| {
-            if self.settings.is_sabotaged(Sabotage::DoubtsAll) {
-                return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
-            }
-            let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
-            Doubts { records: if is_exact { doubt } else { floor.time }, fills: doubt, withheld }
-        };
-        let [has, has_for_own] = self.knowledge.seen_against(slot, forgotten, (source, seen), matrix);
-        // Finality: this region is removed before it has heard a new one, which then deletes its keys.
-        let was_absent = source == Source::Region && end.told.is_some_and(Told::was_absent);
-        let has_for_own = if was_absent { has.clone() } else { has_for_own };
-        let untraced = |told: &Told| {
-            let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
-            parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))
-        };
-        let unseen = [Time::MAX, end.told.map_or(Time::ZERO, |told| told.traces.confirmed)]
-            .map(|until| forgotten.unseen_regions(&has, until));
-        let judge = Judge {
-            others: doubts_at(forgotten, &has),
-            own: doubts_at(forgotten, &has_for_own),
-            untraced: end.told.map(|told| (told, untraced(told))),
-            unseen,
-            changed: self.changed_at_source(slot, &whole.kept, end, unseen),
-            known: end.had,
-            has_local: source != Source::Region,
-            lost: if is_exact && source == Source::Region { forgotten.lost } else { Time::ZERO },
-        };
+        let (WholeEnd { source, floor, forgotten, .. }, judge) = (end, self.judge(slot, &whole.kept, end, matrix));
         let (doubts, own) = (judge.others, self.origin().region());
-        let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
+        let is_empty = judge.has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
         if let Some(told) = end.told.filter(|_| !end.is_preliminary) {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
         }
-        if doubts.fills > Time::ZERO {
+        if doubts.fills > Time::ZERO || judge.behind != [0; 2] {
             // A slot that has started empty got its fills after all that was forgotten behind the frontier, whatever
             // the clocks say. Finality: a delete that was forgotten early may have followed a fill.
             let is_before_fills = |key: &[u8]| is_empty && (end.told.is_none() || judge.is_settled(key));
@@ -182,7 +99,7 @@ impl Stripe {
             // Finality: a region that gets the source's records through this node has missed the same deletes.
             has_changed |= self.knowledge.forgotten(slot) != before;
             match end.told {
-                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, unseen[0]),
+                Some(told) => has_changed |= self.knowledge.inherit_traces(slot, told, judge.unseen[0]),
                 None => self.knowledge.inherit_untraced(slot, forgotten, floor),
             }
             has_changed |= self.inherit_floor(slot, floor);
@@ -212,20 +129,6 @@ impl Stripe {
         self.knowledge.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
     }
 
-    /// Returns the keys of the collections that the source has only changed and forgotten, by writes of the `unseen`
-    /// regions.
-    fn changed_at_source(&self, slot: Slot, kept: &Kept, end: WholeEnd<'_>, unseen: [u64; 2]) -> BTreeSet<Box<[u8]>> {
-        let told = end.told.filter(|told| told.traces.may_have_members());
-        let Some(Told { traces, .. }) = told else { return BTreeSet::new() };
-        let is_changed = |entry: &Entry<'_>| {
-            let key = Trace::of_key(entry.key());
-            let stored = self.stored(*entry).filter(|_| traces.has_key_by(key, unseen));
-            stored.is_some_and(|stored| traces.is_only_changed(key, unseen, stored.head().form(stored.shape())))
-        };
-        let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
-        entries.filter(|entry| !kept.contains(entry.key())).filter(is_changed).map(|entry| entry.key().into()).collect()
-    }
-
     /// Takes over the traces of members from a source whose scan of a slot goes on.
     ///
     /// Finality: a copy raises `gone`, and a third region sends a removed member before the scan ends. Only the traces
@@ -250,40 +153,6 @@ impl Stripe {
         if missed != 0 && self.knowledge.inherit_traces(slot, told, missed) {
             self.log_reset(slot);
         }
-    }
-
-    /// Returns the time up to which an entry is in doubt.
-    fn doubt_of(&self, entry: Entry<'_>, judge: &Judge<'_>) -> Time {
-        let region = entry.stamp().origin.region();
-        // A tombstone or a marker cannot bring anything back, so the milder doubt for this region's own writes applies.
-        let is_own = region == self.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
-        let untraced = judge.without_trace(entry.key());
-        let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
-        let doubts = if is_own { own } else { others };
-        match self.prefixes.rule(entry.key()) {
-            rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
-            // The source never gets withheld values or fills. Its deletes may have ended any of them, unless it has
-            // never heard their region.
-            rule if (rule.is_withheld() || entry.is_fill()) && judge.limit(entry.key(), region) == Time::ZERO => {
-                Time::ZERO
-            }
-            rule if rule.is_withheld() => doubts.withheld,
-            _ if entry.is_fill() || entry.is_collection() => doubts.fills,
-            // Finality: the source sends each value that it has had, or its marker, unless something has ended it. So
-            // this region's own values get no milder doubt.
-            _ if entry.kind() == Kind::Value => others.records.min(judge.limit(entry.key(), region)),
-            _ => doubts.records.min(judge.limit(entry.key(), region)),
-        }
-    }
-
-    /// Returns up to which time the source has had the collection of an entry, if it lacks some writes in doubt.
-    fn known_part(&self, entry: Entry<'_>, doubt: Time, judge: &Judge<'_>) -> Option<Time> {
-        let limit = |write: &Stamp| judge.limit(entry.key(), write.origin.region());
-        let writes = self.writes_of(entry);
-        let is_partial = writes.iter().any(|write| limit(write) < write.time.min(doubt));
-        let has_none = writes.iter().all(|write| limit(write) == Time::ZERO);
-        let until = || writes.iter().map(|write| write.time.min(limit(write)).min(doubt)).max().unwrap_or_default();
-        (is_partial && (has_none || !self.prefixes.rule(entry.key()).is_withheld())).then(until)
     }
 
     /// Drops the records in doubt that the source did not send. Returns whether there were any.
@@ -376,12 +245,7 @@ impl Stripe {
             let floor = if whole.partial.contains(entry.key()) { Time::ZERO } else { end.floor.time };
             let doubt = self.doubt_of(entry, judge).min(floor);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
-            let lost = judge
-                .without_trace(entry.key())
-                .filter(|(told, _)| {
-                    !(judge.changed.contains(entry.key()) && told.traces.has_loss(Trace::of_key(entry.key())))
-                })
-                .map_or(lost, |(told, [_, others])| told.untraced_of(entry.key()).lost.min(lost).min(others.fills));
+            let lost = judge.lost_of(entry.key(), lost);
             let part = self.known_part(entry, doubt, judge);
             let has_write_until = |until: Time| {
                 let is_doubted = |term: Stamp| term.time <= judge.limit(entry.key(), term.origin.region()).min(until);
@@ -403,7 +267,7 @@ impl Stripe {
         let mut has_changed = false;
         for (key, doubt, lost, part) in doubtful {
             if let Some(until) = part {
-                self.doubt_part(self.address(slot, &key), &key, end, (judge.known, until), lost > Time::ZERO);
+                self.doubt_part(self.address(slot, &key), &key, end, (end.had, until), lost > Time::ZERO);
             }
             has_changed |= part.is_some() || self.doubt_collection(slot, &key, end, doubt, lost);
         }
@@ -423,14 +287,13 @@ impl Stripe {
             return false;
         }
         self.fills.tokens.void_slot(slot);
-        let gone = self.handles_where(slot, |entry| {
-            let (doubt, hold) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).hold);
-            let is_sent = || whole.fills.get(entry.key()) == Some(&entry.stamp());
-            entry.is_fill()
-                && doubt > Time::ZERO
-                && entry.missed() <= doubt.after(hold + skew(entry.key()))
-                && !is_sent()
-        });
+        let is_doubted = |entry: Entry<'_>| {
+            let doubt = self.doubt_of(entry, judge).max(judge.fill_until(entry.key()));
+            let hold = self.prefixes.rule(entry.key()).hold;
+            doubt > Time::ZERO && entry.missed() <= doubt.after(hold + skew(entry.key()))
+        };
+        let is_sent = |entry: Entry<'_>| whole.fills.get(entry.key()) == Some(&entry.stamp());
+        let gone = self.handles_where(slot, |entry| entry.is_fill() && is_doubted(entry) && !is_sent(entry));
         self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
         !gone.is_empty()

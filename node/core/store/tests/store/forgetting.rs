@@ -65,7 +65,7 @@ fn detects_a_missing_floor() {
 
 #[test]
 fn detects_missing_transfers_of_whole_slots() {
-    shows(Broken::Rule(Sabotage::NoReset), 13);
+    shows(Broken::Rule(Sabotage::NoReset), 16);
 }
 
 #[test]

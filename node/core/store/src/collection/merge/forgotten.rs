@@ -19,18 +19,22 @@ impl Collection {
     /// Drops the members that a whole copy, or else the traces of the source, show to be removed. If it has neither,
     /// notes which are in doubt.
     pub(super) fn judge_held(&mut self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>, merged: &mut Merged) {
-        let is_complete = !self.head.is_lacking() && piece.head.lacks.0.is_empty();
+        let is_complete = !self.head.is_lacking();
         match &piece.extent {
             Extent::Whole { from, to } if piece.shape == self.members.shape => {
                 self.drop_missing(piece, from, to.as_ref(), facts, merged);
             }
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, facts, merged),
-            // Agreement: only a collection that lacks no write can tell the others what it has removed.
-            Extent::Unsure { .. } if is_complete && facts.has_traced_all(self.members.shape, piece.head.gone) => {
-                self.drop_missing(piece, &Place::default(), None, facts, merged);
+            Extent::Unsure { .. } => {
+                // Agreement: only a collection that lacks no write can tell the others what it has removed.
+                if is_complete && facts.sender.told.is_some_and(|told| told.traces.may_have_members()) {
+                    self.drop_missing(piece, &Place::default(), None, facts, merged);
+                }
+                if !(is_complete && facts.has_traced_all(self.members.shape, piece.head.gone)) {
+                    merged.doubted = merged.doubted.max(self.doubted_until(piece, before, facts));
+                }
             }
-            Extent::Unsure { .. } => merged.doubted = self.doubted_until(piece, before, facts),
             _ => {}
         }
     }
@@ -82,8 +86,9 @@ impl Collection {
     fn doubted_until(&self, piece: &Content<'_>, before: &Head, facts: &Facts<'_>) -> Time {
         let gone = piece.head.gone;
         // The members were judged under this floor when it first came. But this node may have raised the floor itself,
-        // so the source's traces of members still count.
-        let has_floor = before.gone == gone && (before.is_partial() || piece.ends_only_seen);
+        // so the source's traces of members still count. Finality: a source that sends none leaves all in doubt.
+        let is_described = piece.ends_only_seen || before.is_partial() && facts.sender.told.is_some();
+        let has_floor = before.gone == gone && is_described;
         // Finality: a full `latest` has dropped its oldest origins. Their members have to be judged too, so the floor
         // stands for their writes.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
@@ -137,8 +142,9 @@ impl Collection {
             if member.oldest() > reach || !may_show(member) {
                 return;
             }
+            let has_trace = || facts.source_has_trace(&member.name, u64::MAX, Time::ZERO);
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
-            if is_unfolded || !piece.is_whole() && !facts.source_has_trace(&member.name, u64::MAX) {
+            if is_unfolded || !piece.is_whole() && !has_trace() {
                 return;
             }
             let mut tally = Tally::of(Some(member));
@@ -147,13 +153,13 @@ impl Collection {
             // extension. Its absence there is no removal.
             // Finality: a field overwrites an older value and lapses, and the source forgets that early. This node takes
             // over no trace of a write that it has seen, so it keeps the field for the regions with the older value.
-            let is_no_lapse = |stamp| facts.source_has_seen(stamp) && !facts.source_has_trace(&member.name, u64::MAX);
+            let is_no_lapse = |stamp| facts.source_has_seen(stamp) && !has_trace();
             let knows_expiry = tally.expiry_stamp().is_none_or(is_no_lapse);
             // A write stays: only the source's `seen` shows which last writes of a failed primary it has missed.
             let is_told = facts.sender.seen.is_some() || !piece.has_source();
             let is_covered =
                 |term: &Stamp| piece.is_whole() && is_told && piece.head.dropped < term.time && *term <= gone;
-            let was_held = |term: &Stamp| is_covered(term) && facts.source_has_got(*term);
+            let was_held = |term: &Stamp| is_covered(term) && facts.source_has_received(*term);
             let is_settled =
                 || sent(&member.name).is_none() && facts.sender.told.is_some_and(|it| it.is_settled(facts.key));
             // Agreement: the source has ended this write and forgotten that, and then taken a newcomer's older one.
@@ -166,7 +172,7 @@ impl Collection {
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
                 let verdict = match term <= gone {
                     true => facts.judge_unsent((shape, &member.name), term, gone),
-                    false if facts.source_has_trace(&member.name, unseen) => Verdict::Removed,
+                    false if facts.source_has_trace(&member.name, unseen, term.time) => Verdict::Removed,
                     false => Verdict::Accepted,
                 };
                 match verdict {
@@ -179,7 +185,7 @@ impl Collection {
                 }
             }
             if let Some(removed) = removed {
-                tally.remove_until(removed);
+                tally.remove_until(removed, facts.now);
                 // A write stays: a sum with later terms keeps the removal in its tally. A removal with a new stamp
                 // would end the increments that are on their way.
                 let is_doubt = Some(removed) > known;

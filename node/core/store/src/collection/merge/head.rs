@@ -164,7 +164,7 @@ impl Collection {
 
     /// Merges the [kept](Head::kept) expiry by the same rules.
     fn merge_kept_expiry(&mut self, piece: &Content<'_>, facts: &Facts<'_>) {
-        let [ours, theirs] = [&self.head, &piece.head].map(|it| it.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp));
+        let [ours, theirs] = [&self.head, &piece.head].map(Head::kept_stamp);
         let has_ended = || {
             self.may_have_ended_here(theirs, facts) && (self.head.born > theirs || !self.is_floor_known(piece, facts))
         };

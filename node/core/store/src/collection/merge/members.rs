@@ -16,7 +16,7 @@ pub(super) struct Terms<'a> {
     /// A removal up to here may be forgotten.
     pub(super) gone: Stamp,
     /// See [`Facts::changed_until`].
-    changed: Stamp,
+    pub(super) changed: Stamp,
     /// What is missing here up to this time may only have been dropped.
     pub(super) dropped: Time,
     /// See [`Content::can_vouch`].
@@ -28,11 +28,11 @@ pub(super) struct Terms<'a> {
 }
 
 impl Terms<'_> {
-    /// Returns whether a write under `gone` has arrived before.
+    /// As [`Facts::has_seen`], for a write under `gone`, except for a failed primary's write that has never arrived.
     ///
     /// Agreement: a primary is cut off, the base of `seen` passes its last write, and it returns the write. The head
     /// shows that the write has not been here, and a source that has seen all removals vouches for it.
-    pub(super) fn has_come(self, write: Stamp, facts: &Facts<'_>) -> bool {
+    pub(super) fn has_received(self, write: Stamp, facts: &Facts<'_>) -> bool {
         // Finality: a collection that has expired and was forgotten here names none of its writes either.
         let is_same = !self.is_new && self.before.named == facts.content.head.named && !self.before.awaits_creation();
         let is_unnamed = || is_same && self.before.leaves_out(write) && !self.before.is_partial();
@@ -128,7 +128,7 @@ impl Collection {
                 && held.value.is_none()
                 && member.value.is_some()
                 && held.stamp < member.stamp
-                && member.stamp <= gone
+                && member.stamp <= gone.max(changed)
         };
         let (held, found) = if is_new { (None, None) } else { self.members.find(&member.name) };
         let is_accepted = match held.filter(|held| !says_nothing(held)) {
@@ -193,7 +193,7 @@ impl Collection {
             }
             // Finality: the removal is kept even under `gone`, since an older write of the member may still arrive.
             None if member.value.is_none() => is_resent || !facts.has_seen(member.stamp),
-            None if terms.has_come(member.stamp, facts) => false,
+            None if terms.has_received(member.stamp, facts) => false,
             None => {
                 let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], before, facts, merged);
                 if verdict == Verdict::Removed {

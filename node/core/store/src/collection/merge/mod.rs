@@ -65,7 +65,7 @@ impl Collection {
         };
         let (adopts, lacks) = (may_adopt && self.adopts(piece, staged.as_ref(), facts), self.head.lacks.clone());
         self.judge_held(piece, &before, facts, &mut merged);
-        let is_checked = piece.shape == self.members.shape && staged.is_none() && piece.is_resent(facts);
+        let is_checked = piece.shape == self.members.shape && staged.is_none() && (adopts || piece.is_resent(facts));
         if piece.shape == self.members.shape {
             self.merge_members(piece, staged, &before, adopts, facts, &mut merged);
         }

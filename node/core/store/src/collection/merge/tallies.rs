@@ -55,7 +55,8 @@ impl Collection {
             return;
         }
         let is_new = |write: &Stamp| held.writes().all(|known| known != *write);
-        merged.is_regained |= !joined.writes().any(|write| is_new(&write)) && joined.terms().ne(held.terms());
+        let differs = || joined.terms().ne(held.terms()) || joined.expiry_stamp() != held.expiry_stamp();
+        merged.is_regained |= !joined.writes().any(|write| is_new(&write)) && differs();
         joined.missing().into_iter().for_each(|value| head.lack(value));
         for write in joined.writes().filter(is_new) {
             head.note(write);
@@ -69,7 +70,7 @@ impl Collection {
 impl Terms<'_> {
     /// Returns whether a write has arrived before, and its removal may be forgotten.
     fn is_old(self, write: Stamp, facts: &Facts<'_>) -> bool {
-        write <= self.gone && self.has_come(write, facts)
+        write <= self.gone && self.has_received(write, facts)
     }
 }
 
@@ -151,16 +152,24 @@ impl Meeting<'_> {
         // judged by its stamp. That also holds if it has lapsed again, since a further extension may follow.
         let extension = self.sent.expiry_stamp().filter(|stamp| !facts.has_seen(*stamp));
         for &term in doubtful {
-            let news = Some(term).filter(|term| !terms.has_come(*term, facts)).or(extension);
+            let news = Some(term).filter(|term| !terms.has_received(*term, facts)).or(extension);
             match news.map(|news| judge_old(head, &member.name, [term, news], before, facts, merged)) {
                 Some(Verdict::Lost) => return None,
                 Some(Verdict::Accepted) => {}
                 Some(Verdict::Unknown) => unknown.push(term),
                 Some(Verdict::Removed) | None => {
-                    self.sent.remove_until(term);
+                    self.sent.remove_until(term, facts.now);
                     is_removed |= news.is_some();
                 }
             }
+        }
+        // Finality: a region removes a member in doubt, and a third one sends a later addition. The trace of the
+        // forgotten removal may end that addition too.
+        let is_traced = |term: &Stamp| facts.is_traced(&member.name, *term, head, terms.changed, terms.can_vouch);
+        let changed = self.sent.terms_in_doubt(&self.held, terms.changed);
+        if let Some(term) = changed.into_iter().filter(|term| *term > terms.gone).filter(is_traced).max() {
+            self.sent.remove_until(term, facts.now);
+            is_removed = true;
         }
         // `judge_old` has hidden the collection for each unknown term.
         if unknown.is_empty() { Some(is_removed) } else { self.admit_to_hidden(head, unknown).map(|()| is_removed) }

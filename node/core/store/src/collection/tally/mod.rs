@@ -275,9 +275,10 @@ impl<'a> Tally<'a> {
 
     /// Takes a removal that is known to have ended a term with this stamp.
     ///
-    /// Finality: a removal voids the expiry, so it also ends the later terms that have lapsed. They would come back.
-    pub(super) fn remove_until(&mut self, stamp: Stamp) {
-        let lapse = self.lapse().filter(|_| self.ending.is_some_and(|ending| ending.life <= stamp));
+    /// Finality: a removal voids the expiry, so it also ends the later terms that have expired by `now`. They would come
+    /// back.
+    pub(super) fn remove_until(&mut self, stamp: Stamp, now: Time) {
+        let lapse = self.expired_until(now).filter(|_| self.ending.is_some_and(|ending| ending.life <= stamp));
         let stamp = self.terms().filter(|term| Some(*term) <= lapse).fold(stamp, Stamp::max);
         self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
     }
@@ -331,6 +332,17 @@ impl<'a> Tally<'a> {
     fn drain_after(&self, taken: Stamp) -> Option<Stamp> {
         let emptied = self.shares.iter().filter(|share| share.cells.starts().next() != Some(share.first));
         emptied.map(Share::oldest).filter(|bound| *bound > taken).max().or_else(|| self.latest())
+    }
+
+    /// Returns the time of the latest write that drains have ended, if nothing else is left of the member.
+    ///
+    /// A write stays: a region removes a member in doubt, and forgets that early. With the time of the removal itself,
+    /// its trace would end an addition that a third region has made in between.
+    pub(super) fn latest_drained(&self) -> Option<Time> {
+        let has_ended_any = |share: &&Share<'_>| share.first < share.last || share.is_touched();
+        let shares = self.shares.iter().filter(has_ended_any).flat_map(|it| [Some(it.last), it.taken_until()]);
+        let is_drained = self.ending.is_none() && self.terms().next().is_none();
+        shares.chain([self.reset()]).max().flatten().filter(|_| is_drained).map(|stamp| stamp.time)
     }
 
     /// Returns the stamp of the latest plain write or removal.
@@ -419,7 +431,7 @@ impl<'a> Tally<'a> {
     /// Returns the same member for a node that does not know of taking; `None` if nothing is taken. A removal
     /// ends all up to the latest state that is taken.
     pub(super) fn without_taken(mut self, shape: Shape) -> Option<Written> {
-        self.remove_until(self.shares.iter().filter_map(Share::taken_until).max()?);
+        self.remove_until(self.shares.iter().filter_map(Share::taken_until).max()?, Time::ZERO);
         self.write(shape)
     }
 
@@ -517,8 +529,7 @@ impl Tally<'_> {
 
     /// Ends an expired life for good, before a client's write with this stamp.
     pub(super) fn end_expired(&mut self, now: Time, stamp: Stamp) {
-        let has_passed = |it: &Ending| it.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
-        if let Some(end) = self.lapse().or_else(|| self.ending.filter(has_passed)?.end()) {
+        if let Some(end) = self.expired_until(now) {
             self.bound(end.min(just_under(stamp)));
             self.ending = None;
         }
@@ -527,6 +538,12 @@ impl Tally<'_> {
     /// Ends the terms up to a stamp, which need not be that of a write.
     pub(super) fn bound(&mut self, stamp: Stamp) {
         self.join(Self { base: Some(Base { stamp, value: None, is_stand_in: true }), ..Self::default() });
+    }
+
+    /// As [`lapse`](Self::lapse), also for an expiry that has passed by `now` and that no node has carried out yet.
+    fn expired_until(&self, now: Time) -> Option<Stamp> {
+        let has_passed = |it: &Ending| it.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        self.lapse().or_else(|| self.ending.filter(has_passed)?.end())
     }
 
     /// Returns the stamp up to which the field has lapsed, if it has. A later increment shows that, too.

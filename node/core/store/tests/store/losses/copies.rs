@@ -3,12 +3,14 @@
 use clock::{Incarnation, Origin};
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::{
-    EvictionPolicy, Expiry, Feed, Intake, Prefixes, Reach, Rule, Sabotage, Scope, Store, StoreOptions, Vocabulary,
-    limits::RUN_KEYS_MAX,
+    EvictionPolicy, Expiry, Feed, FeedItem, Intake, Prefixes, Reach, Rule, Sabotage, Scope, Store, StoreOptions,
+    Vocabulary,
+    limits::{PIECE_MEMBERS, RUN_KEYS_MAX},
 };
 
 use super::{
-    Link, evict, fill, members, node, read, replica_among, replica_of, run, settle, settle_and_ask, tend, the_slot,
+    Link, evict, fill, forget_early, members, node, read, replica_among, replica_of, run, send_all, settle,
+    settle_and_ask, tend, the_slot,
 };
 use crate::support::{at_ms, delete, options, origin, region, write};
 
@@ -318,4 +320,50 @@ fn promoted_replica_sends_all_removals_of_a_large_hidden_collection() {
     heir.begin_incarnation(origin(1, 1), at_ms(30).wall, at_ms(30).wall);
     let ms = settle_and_ask(&[heir, eu], 40);
     assert_eq!(members(eu, ms), ["kept"]);
+}
+
+#[test]
+fn delete_that_is_forgotten_during_a_scan_stays_final_among_three_regions() {
+    let [us, eu, ap] = &[1, 2, 3].map(|id| node(id, 3, 1_000));
+    run(us, "SADD {t}k old", 1);
+    settle(&[us, eu, ap], 2);
+    let large: Vec<_> = (0..4 * PIECE_MEMBERS).map(|number| number.to_string()).collect();
+    run(us, &format!("SADD {{t}}large {}", large.join(" ")), 10);
+    run(us, "DEL {t}other", 11);
+    forget_early(us, 12);
+    // Each scan pauses when it has sent the keys of the slot, and only the rest of the large set is left.
+    let begin_scan = |to, ms| {
+        let mut link = Link::new(us, to, ms);
+        loop {
+            let (batch, is_all) = link.send(at_ms(ms), 1);
+            link.deliver(&batch, at_ms(ms), || {});
+            assert!(!is_all);
+            if batch.iter().any(|parcel| matches!(parcel.item(), FeedItem::SlotForgotten { .. })) {
+                return link;
+            }
+        }
+    };
+    let end_scan = |mut link: Link<'_>, ms| {
+        loop {
+            let (batch, _) = link.send(at_ms(ms), 1);
+            let end = batch.iter().position(|parcel| matches!(parcel.item(), FeedItem::SlotEnd { .. }));
+            link.deliver(&batch[..end.map_or(batch.len(), |end| end + 1)], at_ms(ms), || {});
+            if end.is_some() {
+                break;
+            }
+        }
+    };
+    let to_ap = begin_scan(ap, 20);
+    run(us, "DEL {t}k", 30);
+    forget_early(us, 31);
+    run(us, "SADD {t}k new", 40);
+    end_scan(to_ap, 41);
+    let to_eu = begin_scan(eu, 50);
+    assert_eq!(members(eu, 50), ["new"]);
+    send_all(eu, ap, 60);
+    send_all(ap, eu, 70);
+    end_scan(to_eu, 80);
+    assert_eq!(members(eu, 80), ["new"]);
+    let ms = settle_and_ask(&[us, eu, ap], 90);
+    [us, eu, ap].iter().for_each(|store| assert_eq!(members(store, ms), ["new"]));
 }

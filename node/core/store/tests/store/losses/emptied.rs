@@ -154,16 +154,17 @@ fn replicas_of_both_sides_end_as_their_primaries() {
 
 #[test]
 fn no_job_is_lost_although_far_more_queues_run_empty_than_fit_into_the_budget() {
-    const BUDGET: usize = 512 * 1024;
+    // Under a smaller budget, the least room for traces would exceed their share.
+    const BUDGET: usize = 1_536 * 1024;
     let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
-    let queues = || (0..20_000).map(|queue| format!("{{{}}}{queue}", queue % 64));
+    let queues = || (0..60_000).map(|queue| format!("{{{}}}{queue}", queue % 64));
     queues().for_each(|queue| _ = run(us, &format!("RPUSH {queue} done"), 1));
     settle(&[us, eu], 2);
     us.settings().set_tombstone_budget(BUDGET);
     queues().for_each(|queue| _ = run(eu, &format!("RPUSH {queue} waiting"), 5));
     queues().for_each(|queue| _ = run(us, &format!("LPOP {queue}"), 10));
     tend(us, 10_000);
-    assert!(us.counters().forgotten_early > 15_000 && us.settings().tombstone_bytes() <= BUDGET);
+    assert!(us.counters().forgotten_early > 45_000 && us.settings().tombstone_bytes() <= BUDGET);
     let ms = settle_and_ask(&[us, eu], 20_000);
     for store in [us, eu] {
         assert_eq!(queues().filter(|queue| run(store, &format!("LRANGE {queue} 0 -1"), ms) != ["waiting"]).count(), 0);

@@ -8,7 +8,7 @@ use proptest::{
 };
 
 use super::{Link, digest, forget_early, node, replica_of, run, send_all, settle, settle_and_ask, settle_first, tend};
-use crate::support::{at_ms, sampled};
+use crate::support::{at_ms, nodes::transact, sampled};
 
 /// Too long for a lapsed field to keep.
 const LONG: &str = "a-value-of-more-than-twenty-four-bytes";
@@ -181,6 +181,43 @@ fn increment_by_a_slow_clock_lapses_in_a_region_that_has_forgotten_the_field() {
         let ms = settle_and_ask(&[us, eu], 3_030);
         assert_eq!(regions.each_ref().map(|store| field(store, "f", ms)), [":-2"; 2], "early: {is_early}");
     }
+}
+
+#[test]
+fn increment_that_arrives_after_its_field_has_lapsed_and_was_forgotten_stays_away() {
+    let regions @ [us, eu] = &regions_with(&["HSET h other v", "HINCRBY h f 1", "HPEXPIRE h 100 FIELDS 1 f"]);
+    assert_eq!(run(eu, "HINCRBY h f 10", 50), [":11"]);
+    let mut link = Link::new(eu, us, 51);
+    let (batch, _) = link.send(at_ms(51), usize::MAX);
+    tend(us, 3_000);
+    forget_early(us, 3_000);
+    link.deliver(&batch, at_ms(3_010), || {});
+    assert_eq!(field(us, "f", 3_010), ":-2");
+    let ms = settle_and_ask(&[us, eu], 3_020);
+    assert_eq!(regions.each_ref().map(|store| field(store, "f", ms)), [":-2"; 2]);
+}
+
+#[test]
+fn replica_follows_its_primary_when_a_forgotten_removal_ends_the_expiry_of_a_sum() {
+    let regions @ [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 10_000));
+    run(us, "HSET h other v", 1);
+    settle(&regions.each_ref(), 2);
+    // This link does not know that the first share has arrived, so its piece leaves that share out.
+    let mut link = Link::new(eu, us, 5);
+    link.flow(5);
+    transact(asia, &["HINCRBY h f 1", "HPEXPIRE h 9000 FIELDS 1 f", "SET {h}log 1"], 10);
+    [us, eu].into_iter().for_each(|to| Link::new(asia, to, 11).flow(11));
+    run(us, "HDEL h f", 20);
+    forget_early(us, 21);
+    run(eu, "HINCRBY h f 10", 30);
+    link.flow(31);
+    let replica = replica_of(us);
+    let mut to_replica = Link::new(us, &replica, 32);
+    to_replica.flow(32);
+    assert_eq!(field(&replica, "f", 32), "10 :8978");
+    send_all(eu, us, 40);
+    to_replica.flow(41);
+    assert_eq!(field(&replica, "f", 41), field(us, "f", 41));
 }
 
 #[test]

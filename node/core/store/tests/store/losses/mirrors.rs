@@ -520,3 +520,23 @@ fn replica_gets_an_old_expiry_that_comes_with_the_first_piece_of_a_copy() {
     copy.flow(9);
     assert_eq!([primary, replica].map(|store| run(store, "PTTL {t}k", 9)), [[":59996"]; 2]);
 }
+
+#[test]
+fn replica_with_a_fast_clock_keeps_a_set_that_an_older_extension_reaches() {
+    let [primary, replica, other] = &nodes();
+    run(primary, "SADD {t}k old", 1);
+    run(primary, "PEXPIRE {t}k 100", 1);
+    settle(&[primary, other], 2);
+    // The clock of the other region is behind. Its delete ends the expiry, which only the later write keeps.
+    run(primary, "SADD {t}k a", 10);
+    ["DEL {t}k", "SADD {t}k b"].iter().for_each(|line| _ = run(other, line, 3));
+    let mut link = Link::new(other, primary, 4);
+    link.flow(4);
+    let mut copy = Link::new(primary, replica, 12);
+    copy.flow(12);
+    run(other, "PEXPIRE {t}k 60000", 5);
+    link.flow(5);
+    let (batch, _) = copy.send(at_ms(13), usize::MAX);
+    copy.deliver(&batch, at_ms(200), || {});
+    assert_eq!([primary, replica].map(|store| members(store, 201)), [["a", "b"]; 2]);
+}

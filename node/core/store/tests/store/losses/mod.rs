@@ -12,6 +12,7 @@ mod flushes;
 mod full;
 mod incarnations;
 mod lifetimes;
+mod long_cuts;
 mod mirrors;
 mod outages;
 mod owners;
@@ -27,6 +28,7 @@ mod returns;
 mod strangers;
 mod streams;
 mod succession;
+mod trace_times;
 mod traces;
 mod unsent;
 

@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::proptest};
 use super::{Link, ask, evict, forget_early, links, members, node, replica_among, replica_of, run, send_all, settle};
 use crate::support::{
     at_ms,
-    nodes::{settle_and_ask, transact},
+    nodes::{fill, read, settle_and_ask, transact},
 };
 
 /// Returns a link that also carries the writes of a `third` region.
@@ -400,4 +400,20 @@ fn transfer_leaves_out_the_increments_of_a_third_region_without_a_scan() {
     assert_eq!(second.feed.slots_scanned(), scanned);
     send_all(us, eu, 15);
     assert_eq!(run(eu, "MGET {t}a {t}b {t}c", 15), ["-3", "-27", "30"]);
+}
+
+#[test]
+fn fill_ends_if_the_write_of_a_declined_region_has_replaced_its_delete() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&eu, "SADD {t}evicted a", 1);
+    settle(&[&us, &eu, &asia], 2);
+    fill(&us, b"{t}k", 5);
+    run(&eu, "DEL {t}k", 10);
+    Link::new(&asia, &us, 5_000).flow(5_000);
+    ["DEL {t}k", "SADD {t}evicted b"].into_iter().for_each(|line| _ = run(&asia, line, 6_000));
+    Link::new(&asia, &eu, 6_000).flow(6_000);
+    evict(&eu, "{t}evicted", 6_001);
+    forget_early(&eu, 6_002);
+    Link::new(&eu, &us, 6_003).flow(6_003);
+    assert_eq!(read(&us, b"{t}k", 6_003), None);
 }

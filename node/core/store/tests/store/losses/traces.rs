@@ -301,11 +301,12 @@ fn queue_that_has_run_empty_during_a_cut_costs_the_other_side_no_job() {
 
 #[test]
 fn collections_that_have_run_empty_stay_within_the_budget_and_are_forgotten_after_the_cut() {
-    const BUDGET: usize = 256 * 1024;
+    // Under a smaller budget, the least room for traces would exceed their share.
+    const BUDGET: usize = 1_536 * 1024;
     let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
     settle(&[us, eu], 2);
     us.settings().set_tombstone_budget(BUDGET);
-    for key in 0..10_000 {
+    for key in 0..60_000 {
         ["SADD", "SREM"].into_iter().for_each(|command| _ = run(us, &format!("{command} {{{}}}{key} a", key % 64), 10));
     }
     tend(us, 10_000);

@@ -82,7 +82,10 @@ impl<'s> Link<'s> {
     /// The second half.
     pub(crate) fn deliver(&mut self, batch: &[Parcel], now: Now, mut look: impl FnMut()) {
         if let Some(watched) = &*WATCHED {
-            let of_key = batch.iter().map(Parcel::item).filter(|item| item.key() == Some(watched.as_bytes()));
+            let of_key = batch.iter().map(Parcel::item).filter(|item| {
+                item.key() == Some(watched.as_bytes())
+                    || item.key().is_none() && item.slot() == Some(Slot::of(watched.as_bytes()))
+            });
             of_key.for_each(|item| println!("{:?} -> {:?}: {item:?}", self.from.origin(), self.to.origin()));
         }
         let is_value =

@@ -127,6 +127,8 @@ pub(crate) struct World {
     drifts: bool,
     /// Whether ended incarnations are forgotten as early as the rule allows, and their numbers reused soon.
     forgets_incarnations: bool,
+    /// Whether traces keep their times. In a long cut they do not.
+    has_timed_traces: bool,
     /// The values and expiries so far, in a world in which expiries change.
     lives: Option<Lives>,
     /// The writes so far, in a world whose keys hold collections.
@@ -310,6 +312,7 @@ impl World {
             forgets_early: false,
             drifts: false,
             forgets_incarnations: false,
+            has_timed_traces: seed % 2 == 1,
             lives: None,
             collections: None,
             counters: None,
@@ -393,6 +396,9 @@ impl World {
         }
         if let Some(Broken::Rule(rule)) = self.broken {
             store.settings().sabotage(rule);
+        }
+        if !self.has_timed_traces {
+            store.settings().sabotage(Sabotage::UntimedTraces);
         }
         if self.forgets_incarnations {
             self.forget_early_incarnations(&store);

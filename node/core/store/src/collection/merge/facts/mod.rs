@@ -6,7 +6,7 @@ mod receiver;
 mod source;
 mod verdicts;
 
-use clock::{RegionId, Stamp};
+use clock::{RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
 pub(crate) use self::verdicts::Verdict;
@@ -36,6 +36,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) has_foreign: bool,
     /// Whether it has asked for the key, and every region has had its time to answer.
     pub(crate) is_overdue: bool,
+    /// The receiver's wall clock.
+    pub(crate) now: Time,
 }
 
 impl Facts<'_> {

@@ -38,11 +38,12 @@ impl Facts<'_> {
             && !self.is_returned(stamp)
     }
 
-    /// Returns whether a write to the key has come to the source of a whole copy.
+    /// As [`source_has_seen`](Self::source_has_seen), for the source of a whole copy, except for a failed primary's
+    /// write that has never arrived there.
     ///
     /// A write stays: the last write of a failed primary reaches one region, and the watermark of its successor
     /// reaches another. That region does not name the write, and an older member shows that it has not forgotten the key.
-    pub(crate) fn source_has_got(&self, write @ Stamp { time, origin }: Stamp) -> bool {
+    pub(crate) fn source_has_received(&self, write @ Stamp { time, origin }: Stamp) -> bool {
         let has_watermark = |seen: &Seen| time <= seen.at(origin) && seen.at(origin) > seen.base();
         let is_older = |member: Member<'_>| member.value.is_some() && member.stamp < write;
         let is_missed = || self.content.head.leaves_out(write) && self.content.leaf.members().any(is_older);

@@ -74,9 +74,9 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns whether the source has a trace of a write to a member by one of these regions.
-    pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64) -> bool {
-        self.sender.told.is_some_and(|told| told.traces.has_member(self.key, name, regions))
+    /// Returns whether the source has a trace of a write to a member by one of these regions, from a time on.
+    pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64, since: Time) -> bool {
+        self.sender.told.and_then(|told| told.traces.member_until(self.key, name, regions)) >= Some(since)
     }
 
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
@@ -91,7 +91,8 @@ impl Facts<'_> {
     pub(crate) fn misses_removals(&self, gone: Stamp) -> bool {
         let (head, traces) = (&self.content.head, self.sender.told.map(|told| &told.traces));
         // A write stays: under that floor, an addition that the source has lost would pass for removed.
-        let is_traced = |traces: &Traces| traces.may_have_members() && !traces.has_loss(Trace::of_key(self.key));
+        let is_traced =
+            |traces: &Traces| traces.may_have_members() && traces.loss_until(Trace::of_key(self.key)).is_none();
         traces.is_some_and(is_traced)
             && head.latest.covers(gone)
             && !self.is_behind(head.lost)
@@ -102,7 +103,7 @@ impl Facts<'_> {
     /// are left, so the key's own floor may be lower.
     #[inline]
     pub(crate) fn changed_until(&self) -> Stamp {
-        let is_changed = |traces: &Traces| traces.has_change_by(Trace::of_key(self.key), [u64::MAX; 2]);
+        let is_changed = |traces: &Traces| traces.change_until(Trace::of_key(self.key), [u64::MAX; 2]).is_some();
         if self.here.traces(self.slot).is_some_and(is_changed) { self.floor } else { Stamp::ZERO }
     }
 
@@ -110,9 +111,9 @@ impl Facts<'_> {
     #[inline]
     pub(crate) fn changed_at_source(&self) -> Option<(Stamp, u64)> {
         let traces = &self.sender.told.filter(|told| told.traces.may_have_members())?.traces;
-        let until = Stamp::last_at(traces.latest);
+        let until = Stamp::last_at(traces.latest());
         let unseen = self.unseen_until(until, true);
-        traces.has_change_by(Trace::of_key(self.key), [unseen; 2]).then_some((until, unseen))
+        traces.change_until(Trace::of_key(self.key), [unseen; 2]).map(|_| (until, unseen))
     }
 
     /// Returns whether a member has the trace of a write up to a `floor` that may be later than its `value`.
@@ -120,7 +121,8 @@ impl Facts<'_> {
         self.here.traces(self.slot).is_some_and(|traces| {
             let unseen = if can_vouch { self.unseen_at_source(head, floor) } else { u64::MAX };
             // A write stays: a region removes a member and adds it again. Its own removal cannot be the later change.
-            traces.has_member(self.key, name, unseen & self.here.writers_since(self.slot, value.time))
+            let writers = unseen & self.here.writers_since(self.slot, value.time);
+            traces.member_until(self.key, name, writers) >= Some(value.time)
         })
     }
 
@@ -150,7 +152,7 @@ impl Facts<'_> {
     /// `stamp` and the source's floor `gone`.
     pub(crate) fn has_missed_trace(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> bool {
         let behind = || if self.doubts(gone) { self.unseen_until(gone, true) } else { 0 };
-        self.sender.told.is_some() && self.source_has_trace(name, self.missed_ahead(stamp, gone) | behind())
+        self.sender.told.is_some() && self.source_has_trace(name, self.missed_ahead(stamp, gone) | behind(), stamp.time)
     }
 
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
@@ -170,19 +172,19 @@ impl Facts<'_> {
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
     /// which has not arrived here. The source `has_had` the writes in question or not.
     fn doubt_of_key(&self, told: &Told, shape: Shape, has_had: bool, gone: Stamp) -> Stamp {
-        let unseen = [told.traces.latest, told.traces.confirmed]
+        let unseen = [told.traces.latest(), told.traces.confirmed]
             .map(|time| self.unseen_until(gone.min(Stamp::last_at(time)), true));
         let (key, traces) = (Trace::of_key(self.key), &told.traces);
         let form = Form { shape: shape as u8, lifetime: self.lifetime };
-        if traces.has_key_by(key, unseen) && !traces.is_only_changed(key, unseen, form) {
-            return gone;
-        }
+        let is_changed = traces.is_only_changed(key, form);
+        let traced = if is_changed { traces.end_until(key, unseen) } else { traces.key_until(key, unseen) };
+        let traced = traced.map_or(Stamp::ZERO, |until| gone.min(Stamp::last_at(until)));
         let floor = told.untraced_of(self.key).part_of(gone, has_had);
         let is_early = told.untraced.early > Time::ZERO;
         if self.doubts(floor) && self.unseen_until(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
-            floor
+            floor.max(traced)
         } else {
-            Stamp::ZERO
+            traced
         }
     }
 
