@@ -68,6 +68,22 @@ fn former_home_overwrites_nothing() {
     }
 }
 
+#[test]
+fn counter_takes_no_expiry_that_the_former_home_gives_its_base() {
+    let stores @ [former, home] = &[1, 2].map(|id| node(id, 2, 64));
+    let rule = Rule { deposed: Some([(region(1), at_ms(200).wall)].into()), ..Rule::DEFAULT };
+    home.set_prefixes(Prefixes { rules: [("", rule)].into_iter().collect(), checksum: 0 });
+    run(home, "SET k 1", 300);
+    Link::new(home, former, 310).flow(310);
+    run(home, "INCR k", 320);
+    run(former, "PEXPIRE k 800000", 330);
+    Link::new(former, home, 340).flow(340);
+    let ms = settle_and_ask(&stores.each_ref(), 400);
+    for store in stores {
+        assert_eq!(["GET k", "PEXPIRETIME k"].map(|line| run(store, line, ms).concat()), ["2", ":-1"]);
+    }
+}
+
 fn named(line: &str, key: usize) -> String {
     line.replacen(" k", &format!(" {{k}}{key}"), 1)
 }

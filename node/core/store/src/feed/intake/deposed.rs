@@ -11,10 +11,11 @@ use crate::{
     feed::FeedItem,
     keyspace::Key,
     memory::{Entry, HeapFull},
+    records::Kind,
     stripe::{EditError, Stripe},
 };
 
-/// Replaces the key of an item that has a new write of a deposed region. Returns whether it has.
+/// Replaces the key of an item that has a new write of a deposed region. Returns whether the item is dealt with.
 #[cold]
 pub(super) fn undo(
     stripe: &mut Stripe,
@@ -24,10 +25,19 @@ pub(super) fn undo(
     now: Time,
 ) -> Result<bool, HeapFull> {
     let at = stripe.address(slot, key);
-    let ended = stripe.find(at, key).map_or(Stamp::ZERO, |handle| {
-        let held = Entry::at(&stripe.heap, handle);
-        stripe.stored(held).map_or_else(|| held.stamp(), |stored| stored.head().cleared)
-    });
+    let held = stripe.find(at, key).map(|handle| Entry::at(&stripe.heap, handle));
+    let head = held.and_then(|held| stripe.stored(held)).map(|stored| stored.head());
+    if let (FeedItem::Record { record, .. }, Some(head)) = (item, &head)
+        && !head.is_partial()
+        && head.latest.covers(record.stamp)
+        && stripe.knowledge.has_seen(slot, record.stamp)
+        && record.state.kind() == Kind::Value
+    {
+        // A write stays: this region sets a string and increments it, and the former home gives the string an expiry.
+        // The string comes back with that expiry, but with its own stamp.
+        return Ok(true);
+    }
+    let ended = head.map(|head| head.cleared).or(held.map(Entry::stamp)).unwrap_or(Stamp::ZERO);
     let deposed = stripe.prefixes.rule(key).deposed.as_deref().unwrap_or_default();
     let is_deposed =
         |write: &Stamp| deposed.iter().any(|(by, since)| *by == write.origin.region() && write.time > *since);
