@@ -47,6 +47,18 @@ impl Collection {
         self.drop_until(self.head.missing());
     }
 
+    /// Carries out a forgotten delete of all up to a time, if a share reaches across that time. Returns whether one does.
+    ///
+    /// A write stays: a region increments a counter before and after another one has deleted it. A share can be dropped
+    /// only as a whole, while a delete ends only its older cells.
+    pub(crate) fn part_at_delete(&mut self, deleted: Time) -> bool {
+        let is_across = deleted > Time::ZERO && self.members.last_across(deleted).is_some();
+        if is_across {
+            self.clear(Stamp::last_at(deleted));
+        }
+        is_across
+    }
+
     /// Stops waiting for the missing writes, and serves the members after them. The `stamp` makes feeds tell all regions.
     pub(crate) fn give_up_missing(&mut self, stamp: Stamp) {
         self.drop_until(self.head.missing());

@@ -48,6 +48,8 @@ struct Page {
 impl Sketch {
     /// The bits that a sketch without times has lost.
     pub(super) const UNTIMED: u8 = TIME_BITS;
+    /// The lowest bit of a hash that an item has.
+    pub(super) const LAST_HASH_BIT: u64 = 1 << TIME_BITS;
 
     /// Returns an empty sketch that keeps no times.
     pub(super) fn untimed() -> Self {

@@ -16,12 +16,17 @@
 //! regions that made its forgotten writes. So nothing is in doubt at a node that has seen those regions: a region that
 //! has only evicted a value causes no doubt where the value was written.
 //!
+//! A delete has ended the older writes everywhere, while an eviction has only dropped them. So the trace of a delete
+//! differs in its last bit. That bit is the first of the hash to be lost, and adds no matches by chance after that.
+//!
 //! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They
 //! do not put a collection of that form in doubt.
 //!
 //! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
 //! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
 //! few recent deletes keeps all the keys that the sender had evicted before.
+
+use std::convert::identity;
 
 use clock::{RegionId, Stamp, Time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -121,6 +126,11 @@ impl Trace {
         Self { hash: xxh3_64_with_seed(&[id], !self.hash), writer: 1 << region.number(), kind, ..self }
     }
 
+    /// Returns this trace of a region's write for a write that was a delete.
+    pub(crate) const fn of_delete(self) -> Self {
+        Self { hash: self.hash ^ Sketch::LAST_HASH_BIT, ..self }
+    }
+
     /// Returns this trace for a write that has ended nothing after a time.
     pub(crate) const fn until(self, until: Time) -> Self {
         Self { until, ..self }
@@ -183,13 +193,20 @@ impl Traces {
 
     /// As [`key_until`](Self::key_until), only for the traces of changed collections.
     pub(crate) fn change_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
-        self.may_have_members().then(|| self.write_until(key.changed(), regions))?
+        self.may_have_members().then(|| self.write_until(key.changed(), regions, identity))?
     }
 
     /// As [`key_until`](Self::key_until), without the traces of changed collections.
     pub(crate) fn end_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
         let of_unknown = self.may_have_members().then(|| self.sketch.time_of(key.hash)).flatten();
-        of_unknown.max(self.write_until(key, regions))
+        let of_delete = self.write_until(key, regions, Trace::of_delete);
+        of_unknown.max(of_delete).max(self.write_until(key, regions, identity))
+    }
+
+    /// Returns the time of the latest trace of a delete of a key; zero if there is none, or the traces have no times.
+    pub(crate) fn deleted_until(&self, key: &[u8]) -> Time {
+        let until = self.write_until(Trace::of_key(key), [u64::MAX; 2], Trace::of_delete);
+        until.filter(|_| self.sketch.lost_bits() < Sketch::UNTIMED).unwrap_or_default()
     }
 
     /// Returns whether the traces of members describe all that these regions have done to a key of this form, after its
@@ -210,10 +227,11 @@ impl Traces {
         self.may_have_members().then(|| self.sketch.time_of(key.of_loss().hash))?
     }
 
-    fn write_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
+    fn write_until(&self, key: Trace, regions: [u64; 2], of_kind: impl Fn(Trace) -> Trace) -> Option<Time> {
         let until = |is_confirmed| {
             let writers = self.writers[usize::from(is_confirmed)] & regions[usize::from(is_confirmed)];
-            regions_in(writers).filter_map(|region| self.sketch.time_of(key.by(region, is_confirmed).hash)).max()
+            let traces = regions_in(writers).map(|region| of_kind(key.by(region, is_confirmed)));
+            traces.filter_map(|trace| self.sketch.time_of(trace.hash)).max()
         };
         until(false).max(until(true).map(|time| time.min(self.confirmed)))
     }
@@ -416,6 +434,17 @@ mod tests {
         let told = told(&traces, None).traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.key_until(key, [regions; 2])), [Some(at(5)), None]);
         assert_eq!(told.key_until(other, [0; 2]), Some(at(9)));
+    }
+
+    #[test]
+    fn delete_differs_from_an_eviction_while_traces_have_times() {
+        let (mut traces, by) = (Traces::default(), |key| Trace::of_key(key).by(RegionId::new(2).unwrap(), false));
+        traces.add(by(b"deleted").of_delete(), at(5));
+        traces.add(by(b"evicted"), at(9));
+        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [at(5), Time::ZERO]);
+        (0..7).for_each(|_| _ = traces.coarsen());
+        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [Time::ZERO; 2]);
+        assert!(traces.has_key(Trace::of_key(b"deleted"), u64::MAX));
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Stripe {
         if is_unsettled(head.cleared) {
             // A write stays: a region deletes a key, and removes a member much later. The delete has its own time.
             let ends = self.traces_of(entry, newest <= self.settings.confirmed());
-            traces.extend(ends.into_iter().map(|trace| trace.until(head.cleared.time)));
+            traces.extend(ends.into_iter().map(|trace| trace.of_delete().until(head.cleared.time)));
         }
         let form = head.form(shape);
         traces.push(key.of_shape(form.shape));

@@ -217,7 +217,9 @@ impl Stripe {
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }
-        writes.iter().map(|write| key.by(write.origin.region(), is_confirmed)).collect()
+        let is_delete = entry.kind() == Kind::Tombstone && !entry.is_collection() && entry.newest() == entry.stamp();
+        let traces = writes.iter().map(|write| key.by(write.origin.region(), is_confirmed));
+        traces.map(|trace| if is_delete { trace.of_delete() } else { trace }).collect()
     }
 
     /// Returns the time up to which other regions may hold writes to the key of an entry that is forgotten here.

@@ -91,6 +91,7 @@ impl Collection {
     /// is missing here.
     fn end_piece(&mut self, piece: &Content<'_>, adopts: bool, facts: &Facts<'_>, merged: &mut Merged) {
         if merged.doubted > Time::ZERO {
+            merged.is_missed |= self.part_at_delete(facts.deleted_at_source().min(merged.doubted));
             self.drop_in_doubt(merged.doubted, piece.head.gone);
             // A write stays: the source has evicted a write that has not come here, and relays its watermark. If this
             // remainder left out less than the source's, its copy would remove that write everywhere.

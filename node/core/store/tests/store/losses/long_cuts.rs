@@ -4,7 +4,7 @@
 //! Each sequence of writes has a slot of its own, and its key spells the sequence: `0a` is the first deed in the first
 //! region.
 
-use node_protocol::slot::{Slot, SlotSet};
+use node_protocol::slot::{SLOTS, Slot, SlotSet};
 use node_store::{Store, limits::PIECE_MEMBERS};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -49,6 +49,7 @@ fn run_on(store: &Store, key: &str, command: &str, ms: u64) -> Vec<String> {
 fn sequences(commands: &Commands<'_>, steps: u32) -> Vec<Sequence> {
     let deeds = commands.deeds.len();
     let (choices, mut taken) = (3 * deeds, SlotSet::new());
+    assert!(choices.pow(steps) <= SLOTS.into(), "each sequence needs a slot");
     let tags = (0..).map(|number| format!("{{{number}}}")).filter(|tag| taken.insert(Slot::of(tag.as_bytes())));
     let sequence = |(number, tag): (usize, String)| {
         let choice = |step| number / choices.pow(step) % choices;
@@ -151,6 +152,19 @@ fn set_ends_as_on_one_server_after_three_writes() {
 fn deleted_hash_ends_as_on_one_server_after_three_writes() {
     let deeds = &["DEL", "HDEL a", "HSET a 3", "HSET c 4"];
     let hash = Commands { creation: "HSET a 1 b 2", deeds, reading: "HGETALL" };
+    check(&hash, &sequences(&hash, 3), 5);
+}
+
+#[test]
+fn deleted_counter_ends_as_on_one_server_after_three_writes() {
+    let counter = Commands { creation: "INCR", deeds: &["DEL", "INCRBY 10"], reading: "GET" };
+    check(&counter, &sequences(&counter, 3), 5);
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn deleted_hash_of_counters_ends_as_on_one_server_after_three_writes() {
+    let hash = Commands { creation: "HINCRBY a 1", deeds: &["DEL", "HINCRBY a 10", "HSET b 2"], reading: "HGETALL" };
     check(&hash, &sequences(&hash, 3), 5);
 }
 

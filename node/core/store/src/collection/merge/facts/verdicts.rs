@@ -79,6 +79,13 @@ impl Facts<'_> {
         self.sender.told.and_then(|told| told.traces.member_until(self.key, name, regions)) >= Some(since)
     }
 
+    /// Returns the time up to which another region has forgotten a delete of the key; zero unless this node can pass
+    /// the delete on.
+    pub(crate) fn deleted_at_source(&self) -> Time {
+        let told = self.sender.told.filter(|_| self.sender.source == Source::Region && self.here.may_stamp(self.slot));
+        told.map_or(Time::ZERO, |told| told.traces.deleted_until(self.key))
+    }
+
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
     /// collection has this shape here.
     pub(crate) fn has_traced_all(&self, shape: Shape, gone: Stamp) -> bool {
