@@ -47,7 +47,7 @@ impl Collection {
         self.drop_until(self.head.missing());
     }
 
-    /// Carries out a forgotten delete of all up to a time, if a share reaches across that time. Returns whether one does.
+    /// Carries out a forgotten delete up to a time, if a share reaches across that time. Returns whether one does.
     ///
     /// A write stays: a region increments a counter before and after another one has deleted it. A share can be dropped
     /// only as a whole, while a delete ends only its older cells.

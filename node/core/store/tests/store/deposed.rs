@@ -6,7 +6,7 @@ use rand_pcg::Pcg64Mcg;
 
 use crate::support::{
     at_ms,
-    nodes::{Link, node, replica_of, run, settle, settle_and_ask, tend},
+    nodes::{Link, forget_early, node, replica_of, run, settle, settle_and_ask, tend},
     region,
     seeds::{sample, variable},
 };
@@ -76,6 +76,9 @@ fn counter_takes_no_expiry_that_the_former_home_gives_its_base() {
     run(home, "SET k 1", 300);
     Link::new(home, former, 310).flow(310);
     run(home, "INCR k", 320);
+    // The floor makes the former home send the slot whole.
+    run(former, "DEL {k}other", 325);
+    forget_early(former, 325);
     run(former, "PEXPIRE k 800000", 330);
     Link::new(former, home, 340).flow(340);
     let ms = settle_and_ask(&stores.each_ref(), 400);
