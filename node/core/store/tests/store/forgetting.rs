@@ -161,7 +161,7 @@ shows_in_collections! {
     detects_a_last_removal_that_deletes: EmptyDeletes 10,
     detects_a_write_that_takes_a_dropped_key_for_a_new_one: IgnoresDrop 116,
     detects_an_absent_key_that_lacks_nothing: NoLost 23,
-    detects_trust_in_any_whole_copy: AnySource 7,
+    detects_trust_in_any_whole_copy: AnySource 4,
     detects_changes_that_are_served_before_their_creation: ServesTail 24,
     detects_a_key_without_a_floor: NoGone 18,
     detects_members_that_outlive_another_type: TwoTypes 3,

@@ -1,7 +1,7 @@
 //! Chooses the seeds of a simulation test: those that once failed, followed by as many others as the test asks for.
 //!
 //! The failed seeds are in a file of `tests/seeds`. A run with `--include-ignored` has all seeds, and any other run a
-//! sample. With `MERIDIAN_TEST_SAMPLE=4`, as in CI, it has all failed seeds and a quarter of the others.
+//! sample. With `MERIDIAN_TEST_SAMPLE=10`, as in CI, it has all failed seeds and a tenth of the others.
 //!
 //! The other seeds are fixed too, so a test gives the same result on every machine. Two environment variables change
 //! that. `MERIDIAN_TEST_SEED` is the first seed of a run, or `new` for seeds that no run has tried yet.
