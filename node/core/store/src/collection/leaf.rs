@@ -67,11 +67,21 @@ impl<'a> Member<'a> {
         condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
     }
 
-    /// Returns the traces that the member of a key leaves: one for each region that has made one of those writes.
-    pub(crate) fn traces(self, key: Trace) -> impl Iterator<Item = Trace> {
-        let tally = Tally::of(Some(self));
-        let writers = regions_of(tally.writes().chain([self.stamp]).map(|write| write.origin));
-        key.until(tally.latest_drained().unwrap_or_else(|| self.removed_at())).of_member(&self.name, writers)
+    /// Returns the regions that have made one of those writes, with one bit for each id.
+    pub(super) fn authors(self) -> u64 {
+        regions_of(Tally::of(Some(self)).writes().chain([self.stamp]).map(|write| write.origin))
+    }
+
+    /// Adds the traces that the member of a key leaves.
+    ///
+    /// A write stays: a region drains a member, and forgets that early. With the time of the drain itself, its trace
+    /// would end the writes that were on their way.
+    pub(super) fn trace(self, key: Trace, traces: &mut Vec<Trace>) {
+        let (tally, authors) = (Tally::of(Some(self)), self.authors());
+        let until = |time| key.until(time).of_member(&self.name, authors);
+        let Some(shares) = tally.drained_shares() else { return traces.extend(until(self.removed_at())) };
+        traces.extend(tally.reset().into_iter().flat_map(|reset| until(reset.time)));
+        traces.extend(shares.flat_map(|last| until(last.time).map(move |it| it.of_share(last.origin.region()))));
     }
 
     /// Returns the member as a plain write with this stamp, unless it is later.

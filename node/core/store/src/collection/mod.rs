@@ -39,6 +39,7 @@
 //! mirror    what a replica makes of it
 //! remainder writes to a collection that was dropped here
 //! unsent    changes that no other region may have
+//! leaving   the traces of a collection that is forgotten early
 //! staged    a copy that readers get at once
 //! removals  what a full node takes of a piece
 //! older     the form that nodes before 0.4.0 know
@@ -53,6 +54,7 @@ mod edit;
 mod ending;
 mod head;
 mod leaf;
+mod leaving;
 mod members;
 mod merge;
 pub(crate) mod mirror;
@@ -90,6 +92,7 @@ pub(crate) use self::{
     edit::Sharing,
     ending::Expiries,
     head::Head,
+    leaving::Leaving,
     members::{Garbage, Members},
     merge::{Facts, Merged, Unsettled},
     order::Place,
@@ -233,9 +236,7 @@ impl Collection {
         of_key: Option<Trace>,
         traces: &mut Vec<Trace>,
     ) -> (Stamp, bool) {
-        let mut trace = |member: Member<'_>| {
-            traces.extend(of_key.into_iter().flat_map(|key| member.traces(key)));
-        };
+        let mut trace = |member: Member<'_>| of_key.into_iter().for_each(|key| member.trace(key, traces));
         let (greatest, is_more_due) = self.members.purge(until, leaves_max, &mut trace);
         self.head.gone = self.head.gone.max(greatest);
         (greatest, is_more_due)

@@ -82,7 +82,7 @@ impl Stored<'_> {
 
     /// Visits the members that were removed after the settled time, or that an unsent write may have overwritten. Stops
     /// when a visit returns false.
-    pub(crate) fn visit_ended(&self, unsent: Unsent, mut visit: impl FnMut(Member<'_>) -> bool) {
+    pub(super) fn visit_ended(&self, unsent: Unsent, mut visit: impl FnMut(Member<'_>) -> bool) {
         let is_ended = |member: &Member<'_>| match member.value {
             None => member.stamp.time > unsent.after,
             Some(_) => member.has_write(|it| unsent.has(it)) && !only_adds(self.shape(), *member, unsent.after),

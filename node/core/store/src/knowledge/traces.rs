@@ -52,7 +52,7 @@ impl Knowledge {
 
     /// Returns the part of a collection's `floor` up to which a removal of this member may be forgotten here.
     pub(crate) fn floor_of_name(&self, slot: Slot, (key, form): (&[u8], Form), name: &[u8], floor: Stamp) -> Stamp {
-        let traced = self.traces(slot).and_then(|traces| traces.member_until(key, name, u64::MAX));
+        let traced = self.traces(slot).and_then(|traces| traces.member_until(key, name, u64::MAX, 0));
         let until = self.settings.frontier().max(traced.unwrap_or_default());
         self.floor_of_member(slot, (key, form), true, floor).max(Stamp::last_at(until).min(floor))
     }
@@ -64,18 +64,26 @@ impl Knowledge {
     pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], write: Stamp, floor: Stamp) -> Stamp {
         let later = self.forgotten.origins().filter(|of| self.forgotten_of(slot, *of) >= write.time);
         let writers = later.fold(!self.settings.peers(), |writers, of| writers | bit(of.region()));
-        self.untraced_for(slot, key, writers).part_of(floor, self.has_had(slot, write))
+        // The string of a forgotten expiry lies under the part that has no traces.
+        let until = |traces: &Traces| traces.string_until(key, [writers; 2], write, Time::MAX);
+        self.untraced_with(slot, key, writers, until).part_of(floor, self.has_had(slot, write))
     }
 
     /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all up
     /// to the time of the trace.
     #[inline]
     pub(crate) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
+        self.untraced_with(slot, key, writers, |traces| traces.key_until(Trace::of_key(key), [writers; 2]))
+    }
+
+    /// As [`untraced_for`](Self::untraced_for), where the caller says `until` when the traces count.
+    #[inline]
+    fn untraced_with(&self, slot: Slot, key: &[u8], writers: u64, until: impl Fn(&Traces) -> Option<Time>) -> Untraced {
         let floor = self.floor_parts(slot);
         let all = Untraced { stamp: Stamp::last_at(Time::MAX), lost: floor.lost(), ..floor.untraced() };
         let Some(traces) = self.traces(slot) else { return all.of_key(self.list(slot), key) };
         let (untraced, key) = (floor.untraced().of_key(self.list(slot), key), Trace::of_key(key));
-        let Some(until) = traces.key_until(key, [writers; 2]) else { return untraced };
+        let Some(until) = until(traces) else { return untraced };
         // A write stays: a collection that has only run empty has lost no write. If it counted as lost, the members
         // that arrive later would be hidden.
         let traced = traces.end_until(key, [writers; 2]).max(traces.loss_until(key)).unwrap_or_default();

@@ -24,5 +24,5 @@ pub(super) use self::{
     doubt::{all_of, is_real},
     floor::{FloorParts, Untraced},
     known::Known,
-    traces::{Form, Told, Trace, Traces},
+    traces::{Form, Told, Trace, Traces, Write},
 };

@@ -16,8 +16,8 @@
 //! regions that made its forgotten writes. So nothing is in doubt at a node that has seen those regions: a region that
 //! has only evicted a value causes no doubt where the value was written.
 //!
-//! A delete has ended the older writes everywhere, while an eviction has only dropped them. So the trace of a delete
-//! differs in its last bit. That bit is the first of the hash to be lost, and adds no matches by chance after that.
+//! The last bits of a hash say what sort of [`Write`] it was, or [which share](Trace::of_share) a drain has ended. They
+//! are the first to be lost, and add no matches by chance after that. The trace then counts as one of any write.
 //!
 //! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They
 //! do not put a collection of that form in doubt.
@@ -25,8 +25,6 @@
 //! While one region is away, the others forget everything early. A write that those others have *confirmed* leaves a
 //! trace of its own kind. It counts only at a node that is behind the latest confirmed trace. So a region that misses a
 //! few recent deletes keeps all the keys that the sender had evicted before.
-
-use std::convert::identity;
 
 use clock::{RegionId, Stamp, Time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -44,6 +42,8 @@ const UNKNOWN: u64 = 1;
 const CONFIRMED: u8 = 128;
 /// The number of shapes in which a collection can count as only changed. They have the lowest numbers.
 const SHAPES: u8 = 5;
+/// The number that stands for no shape.
+const NO_SHAPE: u8 = u8::MAX - 1;
 /// A lifetime counts while it matches by chance less than once in two to the power of this. Otherwise a shorter expiry
 /// could be missed.
 const LIFETIME_CHANCE_BITS: u8 = 16;
@@ -56,6 +56,11 @@ pub(crate) struct Form {
     /// The seconds from the latest change of its expiry until that expiry. A lost change with the same lifetime has
     /// only extended the key.
     pub(crate) lifetime: Option<u64>,
+}
+
+impl Form {
+    /// A string is the base of a counter, which has the last of the [`SHAPES`].
+    const OF_STRING: Self = Self { shape: SHAPES - 1, lifetime: None };
 }
 
 /// The hash of a key or a member, and of its writer.
@@ -75,6 +80,21 @@ enum Kind {
     Key,
     ConfirmedKey,
     Member,
+}
+
+/// What a forgotten write to a key has ended, up to the time of its trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Write {
+    /// It may have ended anything, or nothing.
+    Any,
+    /// It has ended everything.
+    Delete,
+    /// A string has ended everything else. Other regions may still have it.
+    Set,
+    /// A drain has ended all members. The time is that of the writes which it has read, and not its own.
+    Drain,
+    /// A new expiry may have ended a string that all regions had, unless a later expiry has replaced it.
+    Expiry,
 }
 
 impl Trace {
@@ -99,9 +119,10 @@ impl Trace {
         Self { hash: xxh3_64_with_seed(&[0], !self.hash), ..self }
     }
 
-    /// Returns the trace which says that this key was changed in a shape with this number.
-    pub(crate) fn of_shape(self, shape: u8) -> Self {
-        self.changed().with(&[shape])
+    /// Returns the trace which says that this key was changed in a shape with this number. A drain of a string or of an
+    /// absent key has none, since it replaces no other type.
+    pub(crate) fn of_shape(self, shape: Option<u8>) -> Self {
+        self.changed().with(&[shape.unwrap_or(NO_SHAPE)])
     }
 
     /// Returns the trace which says that more than removals was forgotten with this key: live members, or an expiry.
@@ -126,9 +147,14 @@ impl Trace {
         Self { hash: xxh3_64_with_seed(&[id], !self.hash), writer: 1 << region.number(), kind, ..self }
     }
 
-    /// Returns this trace of a region's write for a write that was a delete.
-    pub(crate) const fn of_delete(self) -> Self {
-        Self { hash: self.hash ^ Sketch::LAST_HASH_BIT, ..self }
+    /// Returns this trace of a region's write to a key, for a write of some sort.
+    pub(crate) const fn of(self, write: Write) -> Self {
+        Self { hash: self.hash ^ (Sketch::LAST_HASH_BIT * write as u64), ..self }
+    }
+
+    /// Returns this trace of a member for a drain that has ended only the increments of one region.
+    pub(crate) fn of_share(self, region: RegionId) -> Self {
+        Self { hash: self.hash ^ (Sketch::LAST_HASH_BIT * u64::from(region.number())), ..self }
     }
 
     /// Returns this trace for a write that has ended nothing after a time.
@@ -174,10 +200,13 @@ impl Traces {
         self.sketch.time_of(trace.hash).is_some()
     }
 
-    /// Returns the time of the latest trace of a write to a member of a key by one of these regions.
-    pub(crate) fn member_until(&self, key: &[u8], name: &[u8], regions: u64) -> Option<Time> {
-        let traces = Trace::of_key(key).of_member(name, self.writers[Kind::Member as usize] & regions);
-        traces.filter_map(|trace| self.sketch.time_of(trace.hash)).max()
+    /// Returns the time up to which the `writers` may have ended what the `authors` have written to a member of a key.
+    pub(crate) fn member_until(&self, key: &[u8], name: &[u8], writers: u64, authors: u64) -> Option<Time> {
+        let key = Trace::of_key(key);
+        let with_shares = |trace: Trace| regions_in(authors).map(move |author| trace.of_share(author)).chain([trace]);
+        let traces = key.of_member(name, self.writers[Kind::Member as usize] & writers).flat_map(with_shares);
+        let drained = self.exactly_until(key, [writers; 2], Write::Drain);
+        traces.filter_map(|trace| self.sketch.time_of(trace.hash)).max().max(drained)
     }
 
     /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
@@ -193,26 +222,48 @@ impl Traces {
 
     /// As [`key_until`](Self::key_until), only for the traces of changed collections.
     pub(crate) fn change_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
-        self.may_have_members().then(|| self.write_until(key.changed(), regions, identity))?
+        self.may_have_members().then(|| self.write_until(key.changed(), regions, Write::Any))?
     }
 
     /// As [`key_until`](Self::key_until), without the traces of changed collections.
     pub(crate) fn end_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
+        self.plain_until(key, regions).max(self.write_until(key, regions, Write::Expiry))
+    }
+
+    /// As [`key_until`](Self::key_until), for a string with this stamp. Forgotten expiries count only if they may be
+    /// later than its own one, which it has had `since` a time.
+    pub(crate) fn string_until(&self, key: &[u8], regions: [u64; 2], stamp: Stamp, since: Time) -> Option<Time> {
+        let trace = Trace::of_key(key);
+        // A write stays: the source has only drained a string or a counter, and had not read this string.
+        let is_unread = || {
+            self.is_only_changed(trace, Form::OF_STRING)
+                && !(self.has(trace.of_shape(Some(Form::OF_STRING.shape))) && self.loss_until(trace).is_some())
+                && self.member_until(key, b"", u64::MAX, 0) < Some(stamp.time)
+        };
+        let of_change = self.change_until(trace, regions).filter(|_| !is_unread());
+        let of_part = self.write_until(trace, regions, Write::Expiry).filter(|until| since <= *until);
+        self.plain_until(trace, regions).max(of_change).max(of_part)
+    }
+
+    /// Returns the time of the latest trace that ends all older writes to a key.
+    fn plain_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
         let of_unknown = self.may_have_members().then(|| self.sketch.time_of(key.hash)).flatten();
-        let of_delete = self.write_until(key, regions, Trace::of_delete);
-        of_unknown.max(of_delete).max(self.write_until(key, regions, identity))
+        let of_writes = [Write::Any, Write::Delete, Write::Set].map(|write| self.write_until(key, regions, write));
+        of_writes.into_iter().fold(of_unknown, Option::max)
     }
 
     /// Returns the time of the latest trace of a delete of a key; zero if there is none, or the traces have no times.
     pub(crate) fn deleted_until(&self, key: &[u8]) -> Time {
-        let until = self.write_until(Trace::of_key(key), [u64::MAX; 2], Trace::of_delete);
+        let until = self.write_until(Trace::of_key(key), [u64::MAX; 2], Write::Delete);
         until.filter(|_| self.sketch.lost_bits() < Sketch::UNTIMED).unwrap_or_default()
     }
 
     /// Returns whether the traces of members describe all that these regions have done to a key of this form, after its
     /// [end](Self::end_until) if it has one.
     pub(crate) fn is_only_changed(&self, key: Trace, Form { shape, lifetime }: Form) -> bool {
-        let is_only_shape = || (0..SHAPES).all(|other| self.has(key.of_shape(other)) == (other == shape));
+        let has = |shape| self.has(key.of_shape(shape));
+        let is_only_shape =
+            || (has(Some(shape)) || has(None)) && (0..SHAPES).all(|other| other == shape || !has(Some(other)));
         self.may_have_members() && shape < SHAPES && is_only_shape() && self.allows_lifetime(key, lifetime)
     }
 
@@ -227,10 +278,16 @@ impl Traces {
         self.may_have_members().then(|| self.sketch.time_of(key.of_loss().hash))?
     }
 
-    fn write_until(&self, key: Trace, regions: [u64; 2], of_kind: impl Fn(Trace) -> Trace) -> Option<Time> {
+    /// Returns the time of the latest trace of such a write by one of these regions, if the traces still tell writes
+    /// apart.
+    pub(crate) fn exactly_until(&self, key: Trace, regions: [u64; 2], write: Write) -> Option<Time> {
+        (self.sketch.lost_bits() <= Sketch::UNTIMED).then(|| self.write_until(key, regions, write))?
+    }
+
+    fn write_until(&self, key: Trace, regions: [u64; 2], write: Write) -> Option<Time> {
         let until = |is_confirmed| {
             let writers = self.writers[usize::from(is_confirmed)] & regions[usize::from(is_confirmed)];
-            let traces = regions_in(writers).map(|region| of_kind(key.by(region, is_confirmed)));
+            let traces = regions_in(writers).map(|region| key.by(region, is_confirmed).of(write));
             traces.filter_map(|trace| self.sketch.time_of(trace.hash)).max()
         };
         until(false).max(until(true).map(|time| time.min(self.confirmed)))
@@ -439,7 +496,7 @@ mod tests {
     #[test]
     fn delete_differs_from_an_eviction_while_traces_have_times() {
         let (mut traces, by) = (Traces::default(), |key| Trace::of_key(key).by(RegionId::new(2).unwrap(), false));
-        traces.add(by(b"deleted").of_delete(), at(5));
+        traces.add(by(b"deleted").of(Write::Delete), at(5));
         traces.add(by(b"evicted"), at(9));
         assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [at(5), Time::ZERO]);
         (0..7).for_each(|_| _ = traces.coarsen());
@@ -453,9 +510,9 @@ mod tests {
         let of_member = Trace::of_key(b"key").until(at(5)).of_member(b"name", 1 << 2 | 1 << 63);
         of_member.for_each(|trace| source.add(trace, at(9)));
         traces.join(&told(&source, None).traces, 0);
-        let until = [2, 3, 63].map(|id| traces.member_until(b"key", b"name", 1 << id));
+        let until = [2, 3, 63].map(|id| traces.member_until(b"key", b"name", 1 << id, 0));
         assert_eq!((until, traces.latest()), ([Some(at(5)), None, Some(at(5))], at(9)));
-        assert_eq!(traces.member_until(b"key", b"other", u64::MAX), None);
+        assert_eq!(traces.member_until(b"key", b"other", u64::MAX, 0), None);
         assert!(!traces.has_key(Trace::of_key(b"key"), u64::MAX));
     }
 

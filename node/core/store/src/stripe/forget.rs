@@ -12,7 +12,7 @@ use crate::{
         SPARED_COUNTED_BYTES, SPARED_FORGOTTEN_AT_ONCE, SPARED_SIFTED_AT_ONCE,
     },
     memory::{Entry, Handle},
-    progress::Trace,
+    progress::{Trace, Write},
     records::{Address, Kind, Record, Sabotage, State},
 };
 
@@ -193,7 +193,7 @@ impl Stripe {
             self.collided = self.collided.max(stamp);
         }
         match &changed {
-            Some(changed) => self.note_changed(slot, changed, &writes, listed),
+            Some(changed) => self.note_changed(slot, changed, listed),
             None => self.knowledge.note_lost(slot, lost, early),
         }
         self.counters.forgotten_early += u64::from(early);
@@ -217,9 +217,14 @@ impl Stripe {
         if writes.is_empty() {
             writes.extend([entry.stamp(), entry.newest()]);
         }
-        let is_delete = entry.kind() == Kind::Tombstone && !entry.is_collection() && entry.newest() == entry.stamp();
-        let traces = writes.iter().map(|write| key.by(write.origin.region(), is_confirmed));
-        traces.map(|trace| if is_delete { trace.of_delete() } else { trace }).collect()
+        let sort = match entry.kind() {
+            _ if entry.is_collection() || entry.newest() != entry.stamp() => Write::Any,
+            Kind::Tombstone => Write::Delete,
+            // The marker of a key with a limited reach may stand for a collection.
+            _ if self.prefixes.rule(entry.key()).is_everywhere() => Write::Set,
+            _ => Write::Any,
+        };
+        writes.iter().map(|write| key.by(write.origin.region(), is_confirmed).of(sort)).collect()
     }
 
     /// Returns the time up to which other regions may hold writes to the key of an entry that is forgotten here.
@@ -295,7 +300,7 @@ impl Stripe {
         let bytes = self.stored(entry).filter(is_needed).map(|stored| entry.key().len() + size(stored));
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
             Some(bytes) => {
-                let yields = self.is_only_changed(grave.slot, entry);
+                let yields = self.leaving(grave.slot, entry).is_some();
                 self.sift_spared();
                 self.graveyard.spare(grave, bytes, yields);
                 self.collect_spared(SPARED_FORGOTTEN_AT_ONCE);

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     knowledge::Source,
     memory::Entry,
-    progress::{Forgotten, Known, Matrix, Seen, Told, Trace, Traces, all_of},
+    progress::{Forgotten, Known, Matrix, Seen, Told, Trace, Traces, Write, all_of},
     records::{Kind, Reach, Sabotage, bit, regions_in, regions_of},
 };
 
@@ -62,12 +62,36 @@ impl Judge<'_> {
         until.map_or(Time::ZERO, |until| self.forgotten.doubt_until(until, &self.has))
     }
 
+    /// As [`traced_until`](Self::traced_until), for what this node holds of the key.
+    fn entry_until(&self, entry: Entry<'_>) -> Time {
+        let told = self.untraced.filter(|_| !(entry.is_collection() || entry.is_fill()));
+        let Some((told, _)) = told else { return self.traced_until(entry.key()) };
+        // A forgotten expiry with its own kind of trace belongs to a string that has left none.
+        let since = if entry.stamp() <= told.untraced.stamp { entry.newest().time } else { Time::MAX };
+        let until = told.traces.string_until(entry.key(), self.unseen, entry.stamp(), since);
+        until.map_or(Time::ZERO, |until| self.forgotten.doubt_until(until, &self.has))
+    }
+
     /// Returns the time up to which the trace of any write that may be missing here ends the fill of a key.
     ///
     /// Finality: the source deletes a key, a write of a declined region replaces the delete, and the source forgets that
     /// write. The delete counts as seen from now on, so the trace has to end the fill.
     pub(super) fn fill_until(&self, key: &[u8]) -> Time {
         self.untraced.and_then(|(told, _)| told.traces.key_until(Trace::of_key(key), self.behind)).unwrap_or_default()
+    }
+
+    /// Returns whether a string with this stamp was replaced in a region that the source declines to relay.
+    ///
+    /// Finality: as for [a fill](Self::fill_until).
+    pub(super) fn is_replaced(&self, key: &[u8], stamp: Stamp) -> bool {
+        let Some((told, _)) = self.untraced else { return false };
+        regions_in(self.behind[0] & !self.unseen[0]).any(|region| {
+            let until = |write| told.traces.exactly_until(Trace::of_key(key), [bit(region); 2], write);
+            // A write stays: the source may have evicted this very string.
+            let set = until(Write::Set).filter(|_| region != stamp.origin.region());
+            set.max(until(Write::Delete))
+                .is_some_and(|until| stamp.time <= until && self.has.at(all_of(region)) < until)
+        })
     }
 
     /// Returns what counts for a key apart from its trace, if the source has sent traces.
@@ -161,7 +185,7 @@ impl Stripe {
         let (key, all) = (entry.key(), [judge.own, judge.others]);
         let untraced = judge.apart_from_trace(key).map_or(all, |(_, doubts)| doubts);
         let limit = judge.limit_without_trace(entry.stamp().origin.region());
-        let traced = self.doubt_among(entry, all, Time::MAX, judge).min(judge.traced_until(key));
+        let traced = self.doubt_among(entry, all, Time::MAX, judge).min(judge.entry_until(entry));
         self.doubt_among(entry, untraced, limit, judge).max(traced)
     }
 

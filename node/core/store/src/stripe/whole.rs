@@ -76,6 +76,7 @@ impl Stripe {
         let (doubts, own) = (judge.others, self.origin().region());
         let is_empty = judge.has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
+        has_changed |= judge.behind[0] & !judge.unseen[0] != 0 && self.drop_declined(slot, &whole.kept, &judge);
         has_changed |= self.doubt_collections(slot, whole, &judge, end, forgotten.lost.min(doubts.fills));
         if let Some(told) = end.told.filter(|_| !end.is_preliminary) {
             judge.changed.iter().for_each(|key| self.end_traced_members(slot, key, told, end));
@@ -195,6 +196,17 @@ impl Stripe {
             }
         }
         self.remove_lives(slot, &gone, end.floor);
+        !gone.is_empty()
+    }
+
+    /// Drops the unsent strings that a declined region [has replaced](Judge::is_replaced). Returns whether there were any.
+    fn drop_declined(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>) -> bool {
+        let is_string = |entry: Entry<'_>| entry.kind() == Kind::Value && !(entry.is_collection() || entry.is_fill());
+        let gone = self.handles_where(slot, |entry| {
+            is_string(entry) && !kept.contains(entry.key()) && judge.is_replaced(entry.key(), entry.stamp())
+        });
+        self.counters.dropped_in_doubt += gone.len() as u64;
+        gone.iter().for_each(|handle| self.drop_value(Address { slot, hash: self.hash_of(*handle) }, *handle));
         !gone.is_empty()
     }
 

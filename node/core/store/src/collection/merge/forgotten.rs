@@ -142,7 +142,7 @@ impl Collection {
             if member.oldest() > reach || !may_show(member) {
                 return;
             }
-            let has_trace = || facts.source_has_trace(&member.name, u64::MAX, Time::ZERO);
+            let has_trace = || facts.source_has_any_trace(member);
             let is_unfolded = shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp);
             if is_unfolded || !piece.is_whole() && !has_trace() {
                 return;
@@ -172,7 +172,7 @@ impl Collection {
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
                 let verdict = match term <= gone {
                     true => facts.judge_unsent((shape, &member.name), term, gone),
-                    false if facts.source_has_trace(&member.name, unseen, term.time) => Verdict::Removed,
+                    false if facts.source_has_trace(&member.name, unseen, term) => Verdict::Removed,
                     false => Verdict::Accepted,
                 };
                 match verdict {

@@ -334,15 +334,10 @@ impl<'a> Tally<'a> {
         emptied.map(Share::oldest).filter(|bound| *bound > taken).max().or_else(|| self.latest())
     }
 
-    /// Returns the time of the latest write that drains have ended, if nothing else is left of the member.
-    ///
-    /// A write stays: a region removes a member in doubt, and forgets that early. With the time of the removal itself,
-    /// its trace would end an addition that a third region has made in between.
-    pub(super) fn latest_drained(&self) -> Option<Time> {
-        let has_ended_any = |share: &&Share<'_>| share.first < share.last || share.is_touched();
-        let shares = self.shares.iter().filter(has_ended_any).flat_map(|it| [Some(it.last), it.taken_until()]);
-        let is_drained = self.ending.is_none() && self.terms().next().is_none();
-        shares.chain([self.reset()]).max().flatten().filter(|_| is_drained).map(|stamp| stamp.time)
+    /// Returns the last stamp of each share that has had increments, if nothing is left of the member.
+    pub(super) fn drained_shares(&self) -> Option<impl Iterator<Item = Stamp>> {
+        let shares = self.shares.iter().filter(|share| share.first < share.last || share.is_touched());
+        (self.ending.is_none() && self.terms().next().is_none()).then(|| shares.map(|share| share.last))
     }
 
     /// Returns the stamp of the latest plain write or removal.

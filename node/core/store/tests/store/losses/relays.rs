@@ -417,3 +417,24 @@ fn fill_ends_if_the_write_of_a_declined_region_has_replaced_its_delete() {
     Link::new(&eu, &us, 6_003).flow(6_003);
     assert_eq!(read(&us, b"{t}k", 6_003), None);
 }
+
+#[test]
+fn string_ends_if_the_write_of_a_declined_region_has_replaced_its_delete() {
+    for write in ["DEL {t}k", "SET {t}k new"] {
+        let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+        ["SADD {t}evicted a", "SET {t}k old", "SET {t}base 1"].into_iter().for_each(|line| _ = run(&eu, line, 1));
+        settle(&[&us, &eu, &asia], 2);
+        run(&eu, "DEL {t}k", 10);
+        [write, "SADD {t}evicted b", "INCR {t}base"].into_iter().for_each(|line| _ = run(&asia, line, 20));
+        Link::new(&asia, &eu, 20).flow(20);
+        ["{t}evicted", "{t}base"]
+            .into_iter()
+            .chain((write != "DEL {t}k").then_some("{t}k"))
+            .for_each(|key| evict(&eu, key, 21));
+        forget_early(&eu, 22);
+        Link::new(&eu, &us, 23).flow(23);
+        assert_eq!([b"{t}k", &b"{t}base"[..]].map(|key| read(&us, key, 23)), [None, Some(b"1".to_vec())], "{write}");
+        let ms = settle_and_ask(&[&us, &eu, &asia], 30);
+        assert_eq!(read(&us, b"{t}k", ms), read(&asia, b"{t}k", ms));
+    }
+}

@@ -3,7 +3,7 @@
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::Store;
 
-use super::{forget_early, members, node, run, settle, settle_and_ask, tend};
+use super::{evict, forget_early, members, node, run, settle, settle_and_ask, tend};
 
 /// Runs a cut between two regions that share what `before` writes. The first one runs `ending` and forgets it early,
 /// together with a much later `last`. The second one runs its commands just before and after `ending`. Returns both
@@ -95,4 +95,34 @@ fn times_stay_exact_for_as_many_traces_as_the_default_budget_promises() {
     assert!(us.counters().forgotten_early > 300 * SLOTS as u64);
     let ms = settle_and_ask(&[us, eu], 51_000);
     assert_eq!(tags.iter().filter(|tag| run(us, &format!("EXISTS {tag}0"), ms) == [":1"]).count(), SLOTS);
+}
+
+#[test]
+fn drained_string_stays_ended_if_the_next_counter_is_evicted() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    run(us, "SET {t}k 500", 1);
+    settle(&[us, eu], 2);
+    run(eu, "INCRBY {t}k 10", 100);
+    (200..).zip(["GETDEL {t}k", "INCR {t}k"]).for_each(|(ms, line)| _ = run(us, line, ms));
+    evict(us, "{t}k", 300);
+    forget_early(us, 20_000);
+    let ms = settle_and_ask(&[us, eu], 21_000);
+    assert_eq!(run(eu, "GET {t}k", ms), ["10"]);
+}
+
+#[test]
+fn counter_that_is_evicted_keeps_its_base_elsewhere() {
+    for (writer, evictions) in [(0, 1), (1, 1), (1, 3)] {
+        let regions = &[1, 2].map(|id| node(id, 2, 1_000));
+        let (small, other) = (&regions[writer], &regions[1 - writer]);
+        (1..).zip(["SET {t}k 500", "INCR {t}k"]).for_each(|(ms, line)| _ = run(small, line, ms));
+        settle(&[small, other], 10);
+        for ms in (100..).step_by(100).take(evictions) {
+            run(small, "INCR {t}k", ms);
+            evict(small, "{t}k", ms + 1);
+        }
+        forget_early(small, 20_000);
+        let ms = settle_and_ask(&[small, other], 21_000);
+        assert_eq!(run(other, "GET {t}k", ms), ["501"], "{writer} {evictions}");
+    }
 }

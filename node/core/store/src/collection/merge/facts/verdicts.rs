@@ -4,7 +4,7 @@ use clock::{Stamp, Time};
 
 use super::Facts;
 use crate::{
-    collection::{head::Head, order::Shape},
+    collection::{head::Head, leaf::Member, order::Shape},
     knowledge::Source,
     progress::{Form, Seen, Told, Trace, Traces},
     records::bit,
@@ -74,9 +74,16 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns whether the source has a trace of a write to a member by one of these regions, from a time on.
-    pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64, since: Time) -> bool {
-        self.sender.told.and_then(|told| told.traces.member_until(self.key, name, regions)) >= Some(since)
+    /// Returns whether the source has a trace of a write by one of these regions that may have ended a member's `term`.
+    pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64, term: Stamp) -> bool {
+        let until = |told: &Told| told.traces.member_until(self.key, name, regions, bit(term.origin.region()));
+        self.sender.told.and_then(until) >= Some(term.time)
+    }
+
+    /// Returns whether the source has any trace of a member.
+    pub(crate) fn source_has_any_trace(&self, member: Member<'_>) -> bool {
+        let until = |told: &Told| told.traces.member_until(self.key, &member.name, u64::MAX, member.authors());
+        self.sender.told.and_then(until).is_some()
     }
 
     /// Returns the time up to which another region has forgotten a delete of the key; zero unless this node can pass
@@ -129,7 +136,7 @@ impl Facts<'_> {
             let unseen = if can_vouch { self.unseen_at_source(head, floor) } else { u64::MAX };
             // A write stays: a region removes a member and adds it again. Its own removal cannot be the later change.
             let writers = unseen & self.here.writers_since(self.slot, value.time);
-            traces.member_until(self.key, name, writers) >= Some(value.time)
+            traces.member_until(self.key, name, writers, bit(value.origin.region())) >= Some(value.time)
         })
     }
 
@@ -159,7 +166,7 @@ impl Facts<'_> {
     /// `stamp` and the source's floor `gone`.
     pub(crate) fn has_missed_trace(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> bool {
         let behind = || if self.doubts(gone) { self.unseen_until(gone, true) } else { 0 };
-        self.sender.told.is_some() && self.source_has_trace(name, self.missed_ahead(stamp, gone) | behind(), stamp.time)
+        self.sender.told.is_some() && self.source_has_trace(name, self.missed_ahead(stamp, gone) | behind(), stamp)
     }
 
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
