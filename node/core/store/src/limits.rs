@@ -271,6 +271,10 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// The increments of a primary that begin within this time are one cell. Clocks do not agree any better.
 pub const CELL_SPAN: Duration = Duration::from_millis(10);
 
+/// When a cut begins, other regions may have read increments from so long after the frontier. Those stay in cells of
+/// their own. Policy: a drain that is forgotten early ends each cell of which it has read a part.
+pub(crate) const CELL_READ_SPAN: Duration = Duration::from_secs(5);
+
 /// A memory limit does not lower the budget for tombstones below this. Without any, a node would put every queue that
 /// runs empty in doubt at other regions.
 pub(crate) const LIMITED_TOMBSTONE_BYTES_MIN: usize = 1 << 20;

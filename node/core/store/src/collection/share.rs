@@ -21,7 +21,7 @@ use super::{
     order::Shape,
 };
 use crate::{
-    limits::{CELL_SPAN, CELLS_PER_SHARE},
+    limits::{CELL_READ_SPAN, CELL_SPAN, CELLS_PER_SHARE},
     types::{sum, sum::Amount},
 };
 
@@ -215,11 +215,12 @@ impl<'a> Share<'a> {
     /// Returns the index of the cell that is closest to an untouched one before it, for its age.
     ///
     /// A write stays: a region is removed, and the others drain and forget the `settled` cell. It ends at the region's
-    /// return, so it takes no later increments.
+    /// return, so it takes no later increments. Nor does a cell that another region may have read just before a cut.
     fn closest_cell(&self, settled: Time) -> Option<usize> {
         let starts: Vec<_> = self.cells.starts().map(|first| first.time.ntp64()).collect();
+        let borders = [settled, settled.after(CELL_READ_SPAN)].map(Time::ntp64);
         let closeness = |index: &usize| {
-            if (starts[index - 1]..starts[*index]).contains(&settled.ntp64()) {
+            if borders.iter().any(|border| (starts[index - 1]..starts[*index]).contains(border)) {
                 return 0.0;
             }
             let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(starts[*index]);

@@ -3,7 +3,7 @@
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::Store;
 
-use super::{evict, forget_early, members, node, run, settle, settle_and_ask, tend};
+use super::{evict, forget_early, members, node, run, send_all, settle, settle_and_ask, tend};
 
 /// Runs a cut between two regions that share what `before` writes. The first one runs `ending` and forgets it early,
 /// together with a much later `last`. The second one runs its commands just before and after `ending`. Returns both
@@ -95,6 +95,20 @@ fn times_stay_exact_for_as_many_traces_as_the_default_budget_promises() {
     assert!(us.counters().forgotten_early > 300 * SLOTS as u64);
     let ms = settle_and_ask(&[us, eu], 51_000);
     assert_eq!(tags.iter().filter(|tag| run(us, &format!("EXISTS {tag}0"), ms) == [":1"]).count(), SLOTS);
+}
+
+#[test]
+fn forgotten_drain_costs_a_busy_counter_only_the_first_seconds_of_a_cut() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    run(eu, "INCR {t}k", 1);
+    settle(&[us, eu], 2);
+    run(eu, "INCR {t}k", 100);
+    send_all(eu, us, 100);
+    assert_eq!(run(us, "GETDEL {t}k", 200), ["2"]);
+    (1..=3_600).for_each(|second| _ = run(eu, "INCR {t}k", second * 1_000));
+    forget_early(us, 3_600_000);
+    let ms = settle_and_ask(&[us, eu], 3_601_000);
+    assert_eq!([us, eu].map(|store| run(store, "GET {t}k", ms)), [["3595"]; 2]);
 }
 
 #[test]
