@@ -20,7 +20,7 @@ pub(crate) struct Merged {
     pub(crate) is_regained: bool,
     /// The same, if the end of a copy that is under way would not show it.
     pub(crate) is_regained_at_once: bool,
-    /// Whether the piece has a live member, or an expiry.
+    /// Whether the piece has a live member or an expiry, or takes the expiry away.
     pub(crate) shows_use: bool,
     /// Whether a copy has begun, and not ended.
     pub(crate) is_copying: bool,

@@ -52,7 +52,9 @@ impl Collection {
             self.meet_patches(piece, facts);
         }
         let (before, had_base) = (self.head.clone(), self.has_base());
-        let mut merged = Merged { shows_use: piece.head.expiry.is_some(), ..Merged::default() };
+        let shows_use =
+            piece.head.expiry.is_some() || piece.head.expiry_stamp > before.expiry_stamp.max(piece.head.named);
+        let mut merged = Merged { shows_use, ..Merged::default() };
         self.merge_head(piece, facts, &mut merged);
 
         let known_lacks = self.head.lacks.clone();

@@ -259,3 +259,9 @@ fn later_expiry_of_a_string_outlasts_one_that_has_passed() {
     let session = Commands { creation: "SET 5 EX 10", deeds, reading: "GET" };
     check_readers(&session, &sequences(&session, 2), 1);
 }
+
+#[test]
+fn set_that_has_expired_during_the_cut_returns_if_its_expiry_was_taken_away() {
+    let set = Commands { creation: "SADD a b; EXPIRE 5", deeds: &["PERSIST"], reading: "SMEMBERS" };
+    check(&set, &sequences(&set, 1), 1);
+}
