@@ -12,7 +12,7 @@ use crate::{
     },
     knowledge::{Sender, Source},
     memory::{Entry, HeapFull},
-    progress::Seen,
+    progress::{Seen, Trace},
     records::{Address, Kind, Outcome, Part, Record, State},
     stripe::Stripe,
 };
@@ -46,12 +46,13 @@ impl Intake {
                     self.pass_over(stripe, at, record.key);
                     return Ok(());
                 }
-                // Finality: the source deletes a key, forgets that, and then takes an older marker. The marker must not
-                // protect the members or the later value here from doubt.
+                // Finality: the source deletes or drains a key, forgets that, and then takes an older marker, or a
+                // record that the drain has not read. That must not protect the members or the later value here.
                 let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
                 let has_more =
                     || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
-                if record.state != State::Evicted || self.is_mirror() || !has_more() {
+                let may_be_older = || record.state == State::Evicted || self.is_changed_after(slot, &record);
+                if self.is_mirror() || !(may_be_older() && has_more()) {
                     self.note_kept(slot, record.key);
                 }
                 let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
@@ -112,6 +113,14 @@ impl Intake {
         }
         self.count(outcome);
         Ok(())
+    }
+
+    /// Returns whether the source of a scan has forgotten a change of a key that may be later than its record.
+    #[inline]
+    fn is_changed_after(&self, slot: Slot, record: &Record<'_>) -> bool {
+        let told = self.scanning.get(&slot).and_then(Option::as_ref).filter(|told| told.traces.may_have_members());
+        told.and_then(|told| told.traces.change_until(Trace::of_key(record.key), [u64::MAX; 2]))
+            >= Some(record.stamp.time)
     }
 
     /// Applies a part, and notes its key if the value is missing.
