@@ -43,7 +43,7 @@ impl Collection {
         head.gone = head.gone.max(gone);
         let time = time.min(head.latest.greatest().time);
         (head.lost, head.copied) = (head.lost.max(time), None);
-        self.lack_until(time);
+        self.lack_until(time, time);
         self.drop_until(self.head.missing());
     }
 
@@ -229,7 +229,7 @@ impl Collection {
     /// Drops the members that a missing write up to a time may have ended. Later ones stay: no other node may have them.
     fn drop_until(&mut self, time: Time) {
         if let Some(parting) = self.parting(time) {
-            self.lack_until(parting);
+            self.lack_until(time, parting);
             (self.head.dropped, self.head.copied) = (Time::ZERO, None);
             self.members.drop_until(Stamp::last_at(time), Stamp::last_at(parting));
         }
@@ -253,15 +253,19 @@ impl Collection {
         Some(members.last_across(time).unwrap_or(time))
     }
 
-    /// Notes that the members' writes up to a time are missing.
+    /// Notes that the members' writes up to a time are dropped. A later member keeps what began after the `missing` ones.
     ///
-    /// A write stays: `lacks` gets the stamps of real writes. Other regions would take a mere time bound for a write
-    /// that they miss, and that no region can send.
-    fn lack_until(&mut self, time: Time) {
+    /// A write stays: `lacks` gets the stamps of real writes that are really gone. Other regions would take any other
+    /// stamp for a write that they miss, and that no region can send.
+    fn lack_until(&mut self, missing: Time, time: Time) {
         let Self { head, members } = self;
         members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
-            for tally in members.map(|member| Tally::of(Some(member))) {
-                tally.writes().chain(tally.terms()).filter(|it| it.time <= time).for_each(|it| head.lack(it));
+            for member in members {
+                let (tally, mut kept) =
+                    (Tally::of(Some(member)), Tally::of(Some(member).filter(|it| it.stamp.time > time)));
+                kept.drop_until(Stamp::last_at(missing));
+                let is_dropped = |write: &Stamp| write.time <= time && kept.terms().all(|term| term != *write);
+                tally.writes().chain(tally.terms()).filter(is_dropped).for_each(|write| head.lack(write));
             }
             true
         });
