@@ -300,6 +300,10 @@ pub(crate) const FOLDED_BYTES_PER_SECOND: usize = 4 << 20;
 /// a string that was changed on both sides keeps the later state.
 pub(crate) const ABSENCE_UNFOLDED_MAX: Duration = Duration::from_secs(600);
 
+/// How long the frontier of replicas waits for slots that their primary has offered to another shard: many times a
+/// failover. Policy: after that they forget in those slots as in the others.
+pub(crate) const LENT_SLOTS_AWAITED_MAX: Duration = Duration::from_secs(60);
+
 /// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
 pub const CELLS_PER_SHARE: usize = 8;
 

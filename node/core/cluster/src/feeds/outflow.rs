@@ -77,8 +77,8 @@ impl Outflow {
     }
 
     /// Returns what batches report: the frontier, in the name of this node's origin. For a new owner it also holds for
-    /// the slots that have just moved here. A replica also gets the time of the
-    /// [confirmed](node_store::Settings::confirmed) writes, in the name of its own, and the names of the
+    /// the slots that have just moved here, and for a replica for those that are about to leave. A replica also gets the
+    /// time of the [confirmed](node_store::Settings::confirmed) writes, in the name of its own, and the names of the
     /// [newcomers](Store::newcomers).
     pub fn report(&self, store: &Store) -> Seen {
         let (own, settings) = (store.origin(), store.settings());
@@ -87,7 +87,7 @@ impl Outflow {
             || store.newcomers().map(|region| (Origin::new(region, Incarnation::UNBORN), Time::ZERO.next()));
         let of_replica = (self.target.purpose == Purpose::Follow).then(|| newcomers().chain([confirmed]));
         let is_move = matches!(self.target.purpose, Purpose::Move(_));
-        [(own, if is_move { store.frontier_of_owned() } else { settings.frontier() })]
+        [(own, if is_move { store.frontier_of_owned() } else { store.frontier_of_replicas() })]
             .into_iter()
             .chain(of_replica.into_iter().flatten().filter(|(_, time)| *time > Time::ZERO))
             .collect()

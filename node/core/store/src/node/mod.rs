@@ -453,6 +453,7 @@ impl Store {
         for slot in slots.iter() {
             self.lock(self.stripe_of(slot)).clear_slot(slot);
         }
+        self.moves().lent.0.subtract(slots);
         self.set_owed(slots, &SlotSet::new());
     }
 

@@ -13,6 +13,7 @@ use clock::{RegionId, Time};
 use node_protocol::slot::SlotSet;
 
 use super::{Store, wait::Reached};
+use crate::limits::LENT_SLOTS_AWAITED_MAX;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub(super) struct Moves {
     pub(super) given_at: Time,
     /// The regions that are known to have the given slots as they left.
     pub(super) given_reached: Option<Reached>,
+    /// The slots that were given away last and are not dropped yet, and the last frontier that held for them.
+    pub(super) lent: (SlotSet, Time),
     /// Watermarks from this time on were made after this node last took slots; zero if it never did.
     pub(super) taken_at: Time,
     /// The slots that the feed to each other region is about, and the time from which all its watermarks are.
@@ -42,6 +45,25 @@ impl Store {
     /// Returns a frontier that also holds for the slots that have just moved here.
     pub fn frontier_of_owned(&self) -> Time {
         (0..self.stripes()).map(|index| self.lock(index).knowledge.frontier_of_owned()).min().unwrap_or_default()
+    }
+
+    /// Returns a frontier that also holds for the slots that this node has offered to another one, and may get back.
+    ///
+    /// A write stays: the target of a move fails before it answers. The replicas of this node still own the slots. With
+    /// the frontier of the other slots they would forget markers, and after a promotion end those values elsewhere.
+    pub fn frontier_of_replicas(&self) -> Time {
+        self.frontier_of_lent().into_iter().fold(self.settings.frontier(), Time::min)
+    }
+
+    /// Returns the last frontier of such slots, if there are any.
+    fn frontier_of_lent(&self) -> Option<Time> {
+        let ((slots, frontier), given_at) = {
+            let moves = self.moves();
+            (Some(&moves.lent).filter(|(slots, _)| !slots.is_empty())?.clone(), moves.given_at)
+        };
+        let is_uncovered = |index| !self.lock(index).knowledge.covered_slots().has_all(&slots);
+        let is_awaited = self.settings.frontier() < given_at.after(LENT_SLOTS_AWAITED_MAX);
+        (is_awaited && (0..self.stripes()).any(is_uncovered)).then_some(frontier)
     }
 
     /// Notes the frontier of the node that is giving these slots to this one.
@@ -76,7 +98,12 @@ impl Store {
             stripe.table(slot).newest.max(stripe.floor(slot).time)
         });
         let (newest, promised) = (newest.max().unwrap_or_default(), self.promised());
+        let lent = self.frontier_of_lent();
         let mut moves = self.moves();
+        if lent.is_none() {
+            moves.lent = (SlotSet::new(), self.settings.frontier());
+        }
+        moves.lent.0.add(&leaving);
         moves.given.add(&leaving);
         moves.gives += 1;
         moves.given_newest = moves.given_newest.max(newest);

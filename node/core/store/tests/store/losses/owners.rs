@@ -221,3 +221,29 @@ fn new_owner_answers_a_remainder_before_its_next_periodic_work() {
     Link::new(eu, us, 9).flow(9);
     assert_eq!(members(us, 9), ["a", "b"]);
 }
+
+#[test]
+fn frontier_of_replicas_waits_for_an_offered_slot_until_it_is_dropped_or_back() {
+    let mut rest = SlotSet::all();
+    rest.subtract(&the_slot());
+    let ends: [(fn(&Store), u64); 3] = [
+        (|giver| giver.clear_slots(&the_slot()), 4_500),
+        (|giver| giver.set_owned(SlotSet::all(), 2), 20_000),
+        (|_| {}, 70_000),
+    ];
+    for (end, ms) in ends {
+        let giver = primary(1, 0, 2);
+        let advance = |ms| {
+            giver.advance_frontier(at_ms(ms));
+            giver.settings().set_frontier(at_ms(ms).wall);
+            giver.frontier_of_replicas()
+        };
+        giver.set_owned(SlotSet::all(), 0);
+        advance(10);
+        giver.set_owned(rest.clone(), 1);
+        assert_eq!(advance(4_000), at_ms(10).wall);
+        end(&giver);
+        assert_eq!(advance(4_500) == at_ms(10).wall, ms > 4_500);
+        assert_eq!(advance(ms), at_ms(ms).wall);
+    }
+}
