@@ -461,7 +461,7 @@ mod tests {
         prelude::{ProptestConfig, any, proptest},
     };
 
-    use super::{Known, Told, Trace, Traces, are_traces};
+    use super::{Known, Told, Trace, Traces, Write, are_traces};
     use crate::progress::FloorParts;
 
     /// Returns what another node reads of some traces, and of a list.
@@ -502,6 +502,18 @@ mod tests {
         (0..7).for_each(|_| _ = traces.coarsen());
         assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [Time::ZERO; 2]);
         assert!(traces.has_key(Trace::of_key(b"deleted"), u64::MAX));
+    }
+
+    #[test]
+    fn trace_of_a_drain_ends_more_when_it_has_lost_its_last_bits() {
+        let (mut traces, key, [us, eu]) =
+            (Traces::default(), Trace::of_key(b"key"), [1, 2].map(|id| RegionId::new(id).unwrap()));
+        traces.add(key.by(us, false).of(Write::Drain).until(at(3)), at(9));
+        key.until(at(5)).of_member(b"sum", 1 << 1).for_each(|trace| traces.add(trace.of_share(eu), at(9)));
+        let until = |traces: &Traces| [1, 2].map(|author| traces.member_until(b"key", b"sum", u64::MAX, 1 << author));
+        assert_eq!((until(&traces), traces.has_key(key, u64::MAX)), ([Some(at(3)), Some(at(5))], false));
+        (0..7).for_each(|_| _ = traces.coarsen());
+        assert_eq!((until(&traces), traces.has_key(key, u64::MAX)), ([Some(at(9)); 2], true));
     }
 
     #[test]
