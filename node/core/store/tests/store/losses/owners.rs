@@ -226,12 +226,9 @@ fn new_owner_answers_a_remainder_before_its_next_periodic_work() {
 fn frontier_of_replicas_waits_for_an_offered_slot_until_it_is_dropped_or_back() {
     let mut rest = SlotSet::all();
     rest.subtract(&the_slot());
-    let ends: [(fn(&Store), u64); 3] = [
-        (|giver| giver.clear_slots(&the_slot()), 4_500),
-        (|giver| giver.set_owned(SlotSet::all(), 2), 20_000),
-        (|_| {}, 70_000),
-    ];
-    for (end, ms) in ends {
+    let ends: [fn(&Store); 3] =
+        [|giver| giver.clear_slots(&the_slot()), |giver| giver.set_owned(SlotSet::all(), 2), |_| {}];
+    for (end, ms) in ends.into_iter().zip([4_500, 20_000, 70_000]) {
         let giver = primary(1, 0, 2);
         let advance = |ms| {
             giver.advance_frontier(at_ms(ms));
