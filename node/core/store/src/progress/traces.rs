@@ -209,6 +209,12 @@ impl Traces {
         traces.filter_map(|trace| self.sketch.time_of(trace.hash)).max().max(drained)
     }
 
+    /// Returns whether a drain may have taken the share with this term from a member of a key.
+    pub(crate) fn has_drained(&self, key: &[u8], name: &[u8], term: Stamp) -> bool {
+        let until = |authors| self.member_until(key, name, u64::MAX, authors);
+        until(0) < Some(term.time) && until(bit(term.origin.region())) >= Some(term.time)
+    }
+
     /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
     pub(crate) fn has_key(&self, key: Trace, regions: u64) -> bool {
         self.key_until(key, [regions; 2]).is_some()

@@ -184,7 +184,10 @@ impl Collection {
                     Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                 }
             }
-            if let Some(removed) = removed {
+            let drained = tally.terms_maybe_drained(&theirs, reach).into_iter();
+            if let Some(removed) =
+                drained.filter(|term| facts.source_has_drained(&member.name, *term)).chain(removed).max()
+            {
                 tally.remove_until(removed, facts.now);
                 // A write stays: a sum with later terms keeps the removal in its tally. A removal with a new stamp
                 // would end the increments that are on their way.

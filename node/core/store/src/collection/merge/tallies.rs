@@ -167,7 +167,11 @@ impl Meeting<'_> {
         // forgotten removal may end that addition too.
         let is_traced = |term: &Stamp| facts.is_traced(&member.name, *term, head, terms.changed, terms.can_vouch);
         let changed = self.sent.terms_in_doubt(&self.held, terms.changed);
-        if let Some(term) = changed.into_iter().filter(|term| *term > terms.gone).filter(is_traced).max() {
+        // Finality: this node drains its own share, forgets that, and takes an older one that it had not read.
+        let drained = self.sent.terms_maybe_drained(&self.held, terms.gone.max(terms.changed)).into_iter();
+        let drained = drained.filter(|term| facts.has_drained(&member.name, *term));
+        if let Some(term) = changed.into_iter().filter(|term| *term > terms.gone).filter(is_traced).chain(drained).max()
+        {
             self.sent.remove_until(term, facts.now);
             is_removed = true;
         }

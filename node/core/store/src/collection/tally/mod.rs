@@ -245,15 +245,26 @@ impl<'a> Tally<'a> {
 
     /// Returns the terms that the holder of another tally may have ended by a removal up to `gone`, and forgotten.
     pub(super) fn terms_in_doubt(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
-        let (reset, oldest) = (other.base.map_or(Stamp::ZERO, |base| base.stamp), other.terms().min());
         // Such a removal would also have ended the older terms of the other tally.
-        let is_doubtful = |term: &Stamp| reset < *term && *term <= gone && oldest.is_none_or(|oldest| *term < oldest);
+        let oldest = other.terms().min();
+        self.terms_missing_in(other, gone).filter(|term| oldest.is_none_or(|oldest| *term < oldest)).collect()
+    }
+
+    /// Returns the other terms up to `gone` that another tally lacks. Only a drain can have ended those, and left an
+    /// older one that it had not read.
+    pub(super) fn terms_maybe_drained(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
+        let oldest = other.terms().min().filter(|oldest| *oldest < gone);
+        oldest.into_iter().flat_map(|it| self.terms_missing_in(other, gone).filter(move |term| *term > it)).collect()
+    }
+
+    fn terms_missing_in(&self, other: &Self, gone: Stamp) -> impl Iterator<Item = Stamp> {
+        let reset = other.base.map_or(Stamp::ZERO, |base| base.stamp);
         let cells = self.shares.iter().flat_map(|share| {
             let known = other.find(share.first).map_or(Stamp::ZERO, |index| other.shares[index].last);
             share.starts().filter(move |first| *first > known)
         });
         let base = self.base.filter(|base| base.value.is_some()).map(|base| base.stamp);
-        base.into_iter().chain(cells).filter(is_doubtful).collect()
+        base.into_iter().chain(cells).filter(move |term| reset < *term && *term <= gone)
     }
 
     /// Ends everything up to a stamp.

@@ -80,6 +80,16 @@ impl Facts<'_> {
         self.sender.told.and_then(until) >= Some(term.time)
     }
 
+    /// Returns whether this node has the trace of a drain that took a member's `term`.
+    pub(crate) fn has_drained(&self, name: &[u8], term: Stamp) -> bool {
+        self.here.traces(self.slot).is_some_and(|traces| traces.has_drained(self.key, name, term))
+    }
+
+    /// The same for the source.
+    pub(crate) fn source_has_drained(&self, name: &[u8], term: Stamp) -> bool {
+        self.sender.told.is_some_and(|told| told.traces.has_drained(self.key, name, term))
+    }
+
     /// Returns whether the source has any trace of a member.
     pub(crate) fn source_has_any_trace(&self, member: Member<'_>) -> bool {
         let until = |told: &Told| told.traces.member_until(self.key, &member.name, u64::MAX, member.authors());
