@@ -2,10 +2,10 @@
 //!
 //! The program of a release is the first of these that exists:
 //! 1. for the previous release, the file that `MERIDIAN_RELEASED_BINARY` names;
-//! 2. `${XDG_CACHE_HOME:-~/.cache}/meridian/released/COMMIT/meridian`, which outlives the checkout;
+//! 2. `${XDG_CACHE_HOME:-~/.cache}/meridian/releases/COMMIT/meridian`, which outlives the checkout;
 //! 3. a build from the history of this repository, made once and kept in that folder.
 //!
-//! Such a build compiles little more than the release's own packages. It does not optimise them, and uses the build
+//! Such a build compiles little more than the release's own packages. It optimises only the cores, and uses the build
 //! folder of the tests, where most dependencies are compiled already.
 
 use std::{
@@ -26,6 +26,9 @@ use crate::{
 
 /// The environment variable with the path of the previous release's program.
 const BINARY: &str = "MERIDIAN_RELEASED_BINARY";
+
+/// The packages of a release that scan slots. Unoptimised, a scan on a busy machine outlasts the timeout of its link.
+const CORES: [&str; 3] = ["meridian-clock", "meridian-node-core", "meridian-geo-link-core"];
 
 /// A released version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +75,7 @@ impl Release {
         let cache = env::var_os("XDG_CACHE_HOME").filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let home = || env::home_dir().map(|home| home.join(".cache"));
         let cache = cache.or_else(home).context("neither XDG_CACHE_HOME nor a home folder is known")?;
-        let folder = cache.join("meridian/released").join(self.commit());
+        let folder = cache.join("meridian/releases").join(self.commit());
         fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         // Tests of another checkout may be building it at the same time.
         let lock = File::create(folder.join("lock"))?;
@@ -99,6 +102,8 @@ impl Release {
         let mut manifest = read(sources)?;
         manifest["profile"] = read(&repository)?["profile"].clone();
         manifest["profile"]["dev"]["opt-level"] = 0.into();
+        let packages = manifest["profile"]["dev"]["package"].as_table_mut().context("the profile names no packages")?;
+        packages.extend(CORES.map(|core| (core.to_owned(), toml::toml! { opt-level = 1 }.into())));
         Ok(fs::write(sources.join("Cargo.toml"), toml::to_string(&manifest)?)?)
     }
 
