@@ -146,6 +146,13 @@ impl<'a> Share<'a> {
         self.settle();
     }
 
+    /// Takes the state before the first cell that began after a term. A forgotten drain has read no later one.
+    pub(super) fn take_until(&mut self, term: Stamp) {
+        let last = self.cells.starts().find(|first| *first > term).map_or(self.last, |next| term.max(before(next)));
+        let cells = Cells::of(self.first, self.cells.iter().filter(|cell| cell.first <= term));
+        self.taken = Some(Box::new(Taken { last, cells }));
+    }
+
     /// Removes all cells, in a write of the share's own primary.
     pub(super) fn empty(&mut self, stamp: Stamp) {
         *self = Self::new(self.first, stamp);
@@ -199,10 +206,8 @@ impl<'a> Share<'a> {
     /// Returns the cell that may have grown since it was taken, and a stamp that none of its increments exceeds.
     fn rest(&self) -> Option<(Cell<'_>, Stamp)> {
         self.taken.as_ref().filter(|taken| taken.last < self.last)?;
-        // The stamp keeps a real origin, since a merge asks whether it was seen.
-        let before = |next: Cell<'_>| Stamp { time: just_before(next.first.time), ..next.first };
         let mut cells = self.cells.iter().skip(self.touched().checked_sub(1)?);
-        Some((cells.next()?, cells.next().map_or(self.last, before)))
+        Some((cells.next()?, cells.next().map_or(self.last, |next| before(next.first))))
     }
 
     /// Forgets a taken state of which no cell is left.
@@ -294,6 +299,11 @@ impl<'a> Outline<'a> {
         }
         close(open).map(|()| sum)
     }
+}
+
+/// Returns a stamp just before the start of a cell. It keeps a real origin, since a merge asks whether it was seen.
+const fn before(first: Stamp) -> Stamp {
+    Stamp { time: just_before(first.time), ..first }
 }
 
 /// Reads the stamp and the amount of the cell after one with this stamp, if that amount is a whole number.

@@ -99,7 +99,9 @@ impl Collection {
             let (shape, sent) = (self.members.shape, piece.by_name(self.members.shape));
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
-                    let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
+                    let is_drained = |term| facts.source_has_drained(&member.name, term);
+                    let terms =
+                        Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor, is_drained);
                     let counts = |term: &Stamp| match has_floor {
                         true => facts.has_missed_trace(&member.name, *term, gone),
                         false => {
@@ -166,17 +168,21 @@ impl Collection {
             let is_plain = |it: Member<'_>| it.tally.is_empty() && member.tally.is_empty();
             let is_outlived =
                 sent(&member.name).is_some_and(|it| is_plain(it) && it.stamp < member.stamp) && was_held(&member.stamp);
-            let terms = if is_outlived { vec![member.stamp] } else { tally.terms_in_doubt(&theirs, reach) };
-            let known = terms.iter().copied().filter(|it| knows_expiry && was_held(it)).max();
-            let mut removed = known;
+            let is_drained = |term| facts.source_has_drained(&member.name, term);
+            let terms = if is_outlived { vec![member.stamp] } else { tally.terms_in_doubt(&theirs, reach, is_drained) };
+            let is_known = |term: Stamp| knows_expiry && was_held(&term);
+            let known = terms.iter().copied().filter(|it| is_known(*it) && !is_drained(*it)).max();
+            let (mut removed, mut taken) = (known, None);
             for term in terms.into_iter().filter(|term| Some(*term) > known) {
                 let verdict = match term <= gone {
+                    _ if is_known(term) => Verdict::Removed,
                     true => facts.judge_unsent((shape, &member.name), term, gone),
                     false if facts.source_has_trace(&member.name, unseen, term) => Verdict::Removed,
                     false => Verdict::Accepted,
                 };
                 match verdict {
                     Verdict::Accepted => {}
+                    Verdict::Removed if is_drained(term) && tally.take_until(term) => taken = Some(term),
                     Verdict::Removed => removed = removed.max(Some(term)),
                     // A write stays: the source may have missed the extension of this field, or the last write of a
                     // failed primary. That says nothing about other members.
@@ -184,15 +190,13 @@ impl Collection {
                     Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                 }
             }
-            let drained = tally.terms_maybe_drained(&theirs, reach).into_iter();
-            if let Some(removed) =
-                drained.filter(|term| facts.source_has_drained(&member.name, *term)).chain(removed).max()
-            {
-                tally.remove_until(removed, facts.now);
+            removed.into_iter().for_each(|removed| tally.remove_until(removed, facts.now));
+            if let Some(removed) = removed.max(taken) {
                 // A write stays: a sum with later terms keeps the removal in its tally. A removal with a new stamp
                 // would end the increments that are on their way.
                 let is_doubt = Some(removed) > known;
-                let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
+                let is_counted = |tally: &Tally<'_>| tally.terms().next().is_some();
+                let goes_on = taken.is_some() || is_counted(&tally) || is_doubt && is_counted(&theirs);
                 if is_doubt {
                     merged.note_removed(&member.name, removed, goes_on);
                 }

@@ -85,7 +85,7 @@ impl Meeting<'_> {
         let has_news = self.sent.writes().any(|write| !terms.is_old(write, facts));
         self.sent.drop_idle_shares(&self.held, |last| terms.is_old(last, facts) && !(has_news && last.time <= missing));
         let is_whole = terms.dropped > Time::ZERO && self.admit_to_remainder(head)?;
-        let doubtful = if is_whole { Vec::new() } else { self.sent.terms_in_doubt(&self.held, terms.gone) };
+        let doubtful = if is_whole { Vec::new() } else { self.doubtful(terms.gone) };
         if !head.is_lacking() {
             return self.admit_to_served(head, &doubtful, merged);
         }
@@ -99,7 +99,7 @@ impl Meeting<'_> {
     fn admit_to_remainder(&mut self, head: &mut Head) -> Option<bool> {
         let Self { terms: Terms { gone, dropped, can_vouch, .. }, facts, .. } = *self;
         let unknown = if head.lacks.0.is_empty() { gone.min(Stamp::last_at(dropped)) } else { Stamp::last_at(dropped) };
-        if self.sent.terms_in_doubt(&self.held, unknown).is_empty() {
+        if self.doubtful(unknown).is_empty() {
             return Some(false);
         }
         if self.sent.writes().all(|write| facts.has_seen(write)) && !(can_vouch && self.is_source_current()) {
@@ -157,26 +157,33 @@ impl Meeting<'_> {
                 Some(Verdict::Lost) => return None,
                 Some(Verdict::Accepted) => {}
                 Some(Verdict::Unknown) => unknown.push(term),
-                Some(Verdict::Removed) | None => {
-                    self.sent.remove_until(term, facts.now);
-                    is_removed |= news.is_some();
-                }
+                Some(Verdict::Removed) | None => is_removed |= self.end(term, merged) && news.is_some(),
             }
         }
         // Finality: a region removes a member in doubt, and a third one sends a later addition. The trace of the
         // forgotten removal may end that addition too.
         let is_traced = |term: &Stamp| facts.is_traced(&member.name, *term, head, terms.changed, terms.can_vouch);
-        let changed = self.sent.terms_in_doubt(&self.held, terms.changed);
-        // Finality: this node drains its own share, forgets that, and takes an older one that it had not read.
-        let drained = self.sent.terms_maybe_drained(&self.held, terms.gone.max(terms.changed)).into_iter();
-        let drained = drained.filter(|term| facts.has_drained(&member.name, *term));
-        if let Some(term) = changed.into_iter().filter(|term| *term > terms.gone).filter(is_traced).chain(drained).max()
-        {
-            self.sent.remove_until(term, facts.now);
-            is_removed = true;
+        for term in self.doubtful(terms.changed).into_iter().filter(|term| *term > terms.gone).filter(is_traced) {
+            is_removed |= self.end(term, merged);
         }
         // `judge_old` has hidden the collection for each unknown term.
         if unknown.is_empty() { Some(is_removed) } else { self.admit_to_hidden(head, unknown).map(|()| is_removed) }
+    }
+
+    /// Returns the sent terms that a forgotten removal up to a stamp may have ended.
+    fn doubtful(&self, gone: Stamp) -> Vec<Stamp> {
+        self.sent.terms_in_doubt(&self.held, gone, |term| self.facts.has_drained(&self.member.name, term))
+    }
+
+    /// Ends a sent term as its forgotten removal has done. Returns whether that ends all older terms.
+    fn end(&mut self, term: Stamp, merged: &mut Merged) -> bool {
+        let is_taken = self.facts.has_drained(&self.member.name, term) && self.sent.take_until(term);
+        if is_taken {
+            merged.note_removed(&self.member.name, term, true);
+        } else {
+            self.sent.remove_until(term, self.facts.now);
+        }
+        !is_taken
     }
 
     /// Returns whether the source has seen all that was forgotten here.

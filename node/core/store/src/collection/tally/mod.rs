@@ -244,27 +244,17 @@ impl<'a> Tally<'a> {
     }
 
     /// Returns the terms that the holder of another tally may have ended by a removal up to `gone`, and forgotten.
-    pub(super) fn terms_in_doubt(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
-        // Such a removal would also have ended the older terms of the other tally.
-        let oldest = other.terms().min();
-        self.terms_missing_in(other, gone).filter(|term| oldest.is_none_or(|oldest| *term < oldest)).collect()
-    }
-
-    /// Returns the other terms up to `gone` that another tally lacks. Only a drain can have ended those, and left an
-    /// older one that it had not read.
-    pub(super) fn terms_maybe_drained(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
-        let oldest = other.terms().min().filter(|oldest| *oldest < gone);
-        oldest.into_iter().flat_map(|it| self.terms_missing_in(other, gone).filter(move |term| *term > it)).collect()
-    }
-
-    fn terms_missing_in(&self, other: &Self, gone: Stamp) -> impl Iterator<Item = Stamp> {
-        let reset = other.base.map_or(Stamp::ZERO, |base| base.stamp);
+    ///
+    /// Such a removal has also ended the older terms of the other tally, unless the term `is_drained`.
+    pub(super) fn terms_in_doubt(&self, other: &Self, gone: Stamp, is_drained: impl Fn(Stamp) -> bool) -> Vec<Stamp> {
+        let (reset, oldest) = (other.reset().unwrap_or(Stamp::ZERO), other.terms().min());
         let cells = self.shares.iter().flat_map(|share| {
             let known = other.find(share.first).map_or(Stamp::ZERO, |index| other.shares[index].last);
             share.starts().filter(move |first| *first > known)
         });
         let base = self.base.filter(|base| base.value.is_some()).map(|base| base.stamp);
-        base.into_iter().chain(cells).filter(move |term| reset < *term && *term <= gone)
+        let missing = base.into_iter().chain(cells).filter(|term| reset < *term && *term <= gone);
+        missing.filter(|term| oldest.is_none_or(|oldest| *term < oldest) || is_drained(*term)).collect()
     }
 
     /// Ends everything up to a stamp.
@@ -292,6 +282,14 @@ impl<'a> Tally<'a> {
         let lapse = self.expired_until(now).filter(|_| self.ending.is_some_and(|ending| ending.life <= stamp));
         let stamp = self.terms().filter(|term| Some(*term) <= lapse).fold(stamp, Stamp::max);
         self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
+    }
+
+    /// Takes the cells of one share up to this term, which a forgotten drain has read. Returns false if it is no cell.
+    ///
+    /// A write stays: the older terms of other regions may not have reached the drain.
+    pub(super) fn take_until(&mut self, term: Stamp) -> bool {
+        let share = self.shares.iter_mut().find(|share| share.starts().any(|first| first == term));
+        share.map(|share| share.take_until(term)).is_some()
     }
 
     /// Merges another state of the member.
