@@ -409,15 +409,16 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 }
 
-/// Returns whether a stamp begins or resends the remainder of a key that has a trace, or resends a collection with a
-/// floor that is not `confirmed`.
+/// Returns whether a stamp resends a collection with a floor that is not `confirmed`. If the key has a trace, that also
+/// holds for a creation, and for a remainder with any floor.
 ///
 /// A write stays: the traces say what was forgotten, and which region wrote it. Without them, a consumer that is behind
 /// any region would doubt its members.
 #[cold]
 fn needs_traces(traces: &Traces, key: &[u8], head: &Head, stamp: Stamp, confirmed: Time) -> bool {
-    head.is_partial() && stamp <= head.born.max(head.resent) && traces.has_key(Trace::of_key(key), u64::MAX)
-        || stamp == head.resent && head.gone.time > confirmed
+    let (is_copy, is_unconfirmed) = (stamp <= head.born.max(head.resent), head.gone.time > confirmed);
+    is_copy && (is_unconfirmed || head.is_partial()) && traces.has_key(Trace::of_key(key), u64::MAX)
+        || is_unconfirmed && stamp == head.resent
 }
 
 /// Returns whether two items name writes of one origin to one address, in this order.
