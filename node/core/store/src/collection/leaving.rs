@@ -57,9 +57,10 @@ impl<'a> Leaving<'a> {
             traces.extend([key.of_expiry(), key.of_lifetime(lifetime)]);
         }
         if self.has_new_loss() {
-            // A write stays: the floor of a hidden collection is later than all that it has held or lacked.
-            let is_held = !self.stored.view().is_empty() || head.expiry.is_some();
-            let held = if is_held { head.written().time } else { Time::ZERO };
+            // A write stays: the floor of a hidden collection is later than all that it has held or lacked. An empty one
+            // loses only its expiry, however late its last removal was.
+            let expiry = head.expiry.map_or(Time::ZERO, |_| head.expiry_given().time);
+            let held = if self.stored.view().is_empty() { expiry } else { head.written().time };
             traces.push(key.of_loss().until(held.max(head.missing()).max(head.dropped)));
         }
         // A counter has a single member. Unless that was drained, its trace would be that of the whole key.
