@@ -84,9 +84,9 @@ impl Knowledge {
         let Some(traces) = self.traces(slot) else { return all.of_key(self.list(slot), key) };
         let (untraced, key) = (floor.untraced().of_key(self.list(slot), key), Trace::of_key(key));
         let Some(until) = until(traces) else { return untraced };
-        // A write stays: a collection that has only run empty has lost no write. If it counted as lost, the members
-        // that arrive later would be hidden.
-        let traced = traces.end_until(key, [writers; 2]).max(traces.loss_until(key)).unwrap_or_default();
+        // A write stays: a collection that was deleted or has run empty has lost no write. If it counted as lost, the
+        // members that arrive later would be hidden, and its next creation would be a remainder.
+        let traced = traces.drop_until(key, [writers; 2]).max(traces.loss_until(key)).unwrap_or_default();
         let lost = untraced.lost.max(traced.min(floor.lost()));
         let Untraced { stamp, early, .. } = floor.untraced();
         Untraced { stamp: stamp.max(Stamp::last_at(until)), early: early.max(until), lost, ..all }

@@ -233,7 +233,12 @@ impl Traces {
 
     /// As [`key_until`](Self::key_until), without the traces of changed collections.
     pub(crate) fn end_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
-        self.plain_until(key, regions).max(self.write_until(key, regions, Write::Expiry))
+        self.drop_until(key, regions).max(self.write_until(key, regions, Write::Delete))
+    }
+
+    /// As [`end_until`](Self::end_until), without deletes: other regions may hold what this node has had of the key.
+    pub(crate) fn drop_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
+        self.until_any(key, regions, &[Write::Any, Write::Set, Write::Expiry])
     }
 
     /// As [`key_until`](Self::key_until), for a string with this stamp. Forgotten expiries count only if they may be
@@ -248,19 +253,19 @@ impl Traces {
         };
         let of_change = self.change_until(trace, regions).filter(|_| !is_unread());
         let of_part = self.write_until(trace, regions, Write::Expiry).filter(|until| since <= *until);
-        self.plain_until(trace, regions).max(of_change).max(of_part)
+        self.until_any(trace, regions, &[Write::Any, Write::Delete, Write::Set]).max(of_change).max(of_part)
     }
 
-    /// Returns the time of the latest trace that ends all older writes to a key.
-    fn plain_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
+    /// Returns the time of the latest trace of such writes to a key, or of one by an unknown region.
+    fn until_any(&self, key: Trace, regions: [u64; 2], writes: &[Write]) -> Option<Time> {
         let of_unknown = self.may_have_members().then(|| self.sketch.time_of(key.hash)).flatten();
-        let of_writes = [Write::Any, Write::Delete, Write::Set].map(|write| self.write_until(key, regions, write));
-        of_writes.into_iter().fold(of_unknown, Option::max)
+        writes.iter().map(|write| self.write_until(key, regions, *write)).fold(of_unknown, Option::max)
     }
 
-    /// Returns the time of the latest trace of a delete of a key; zero if there is none, or the traces have no times.
-    pub(crate) fn deleted_until(&self, key: &[u8]) -> Time {
-        let until = self.write_until(Trace::of_key(key), [u64::MAX; 2], Write::Delete);
+    /// Returns the time of the latest trace of a key's delete by one of these regions; zero if there is none, or the
+    /// traces have no times.
+    pub(crate) fn deleted_until(&self, key: &[u8], regions: u64) -> Time {
+        let until = self.write_until(Trace::of_key(key), [regions; 2], Write::Delete);
         until.filter(|_| self.sketch.lost_bits() < Sketch::UNTIMED).unwrap_or_default()
     }
 
@@ -504,9 +509,9 @@ mod tests {
         let (mut traces, by) = (Traces::default(), |key| Trace::of_key(key).by(RegionId::new(2).unwrap(), false));
         traces.add(by(b"deleted").of(Write::Delete), at(5));
         traces.add(by(b"evicted"), at(9));
-        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [at(5), Time::ZERO]);
+        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key, u64::MAX)), [at(5), Time::ZERO]);
         (0..7).for_each(|_| _ = traces.coarsen());
-        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key)), [Time::ZERO; 2]);
+        assert_eq!([b"deleted", b"evicted"].map(|key| traces.deleted_until(key, u64::MAX)), [Time::ZERO; 2]);
         assert!(traces.has_key(Trace::of_key(b"deleted"), u64::MAX));
     }
 

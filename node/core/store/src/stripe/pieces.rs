@@ -385,7 +385,7 @@ impl Stripe {
         let (is_value, newest) = (held.kind() == Kind::Value, held.stamp());
         let serves = end.source == Source::Region && self.fetches(key, end.now) && self.knowledge.may_stamp(at.slot);
         let stamp = serves.then(|| self.issue(at.slot, newest, Time::ZERO));
-        let deleted = end.told.filter(|_| serves).map_or(Time::ZERO, |told| told.traces.deleted_until(key));
+        let deleted = end.told.filter(|_| serves).map_or(Time::ZERO, |told| told.traces.deleted_until(key, u64::MAX));
         self.change_collection(at, key, |collection| {
             let is_parted = collection.part_at_delete(deleted.min(until));
             collection.drop_in_doubt(until, end.floor);

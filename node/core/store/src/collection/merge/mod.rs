@@ -109,9 +109,14 @@ impl Collection {
                 self.take_early_floor(piece, facts, merged);
             }
             self.end_copy(piece, to.as_ref(), adopts, merged);
-        } else if piece.is_unsure() && (self.head.is_partial() || facts.misses_removals(piece.head.gone)) {
-            // Finality: a third region may still send the members that the source has removed.
-            self.head.gone = self.head.gone.max(piece.head.gone);
+        } else if piece.is_unsure() {
+            // Finality: a third region may still send the members that the source has removed. The floor of a hidden
+            // source may be that of its slot, but none of its removals is later than its latest write.
+            let (sent, is_partial) = (&piece.head, self.head.is_partial());
+            let gone = if is_partial { sent.gone } else { sent.gone.min(sent.latest.greatest()) };
+            if is_partial || facts.misses_removals(gone) {
+                self.head.gone = self.head.gone.max(gone);
+            }
         }
     }
 

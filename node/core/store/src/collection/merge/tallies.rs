@@ -2,6 +2,8 @@
 //!
 //! What a node takes of those depends on its collection: a remainder, a hidden one, or one that is served.
 
+use std::cell::LazyCell;
+
 use clock::{Stamp, Time};
 
 use super::{
@@ -79,6 +81,7 @@ impl Meeting<'_> {
     fn admit(&mut self, head: &mut Head, merged: &mut Merged) -> Option<bool> {
         let Self { terms, facts, .. } = *self;
         self.sent.clear(head.cleared);
+        self.part_at_delete(head, merged);
         // Finality: this node evicts a share, and then gets a drain that takes the share. If the taken share were
         // dropped as idle, the nodes that get the drain from here would go on counting its increments.
         let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
@@ -92,6 +95,18 @@ impl Meeting<'_> {
         // Finality: a sum is drained, the drain is forgotten, and an old piece is repeated. The piece would bring the
         // drained shares back. So a hidden collection takes no tally without news.
         has_news.then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
+    }
+
+    /// Ends the cells before a delete that was forgotten here, if their share reaches across it.
+    ///
+    /// A write stays: otherwise the share is missing as a whole, and a remainder drops all up to its last increment.
+    fn part_at_delete(&mut self, head: &Head, merged: &mut Merged) {
+        let deleted = LazyCell::new(|| self.facts.deleted_here(head));
+        let ended = self.doubtful(self.terms.gone).into_iter().filter(|term| term.time <= *deleted).max();
+        if let Some(term) = ended.filter(|term| self.sent.last_across(term.time).is_some()) {
+            self.sent.bound(term);
+            merged.note_removed(&self.member.name, term, true);
+        }
     }
 
     /// Returns whether the terms from before the remainder's time count. A write that was dropped here may have ended

@@ -100,7 +100,13 @@ impl Facts<'_> {
     /// the delete on.
     pub(crate) fn deleted_at_source(&self) -> Time {
         let told = self.sender.told.filter(|_| self.sender.source == Source::Region && self.here.may_stamp(self.slot));
-        told.map_or(Time::ZERO, |told| told.traces.deleted_until(self.key))
+        told.map_or(Time::ZERO, |told| told.traces.deleted_until(self.key, u64::MAX))
+    }
+
+    /// Returns the time up to which this node has forgotten a delete of the key that the source may have missed.
+    pub(crate) fn deleted_here(&self, head: &Head) -> Time {
+        let unseen = || if self.content.can_vouch() { self.unseen_at_source(head, head.gone) } else { u64::MAX };
+        self.here.traces(self.slot).map_or(Time::ZERO, |traces| traces.deleted_until(self.key, unseen()))
     }
 
     /// Returns whether each member has a trace that the source may have ended up to `gone`, unknown to this region. The
@@ -110,7 +116,7 @@ impl Facts<'_> {
         told.is_some_and(|told| self.doubt_of_key(told, shape, true, gone) == Stamp::ZERO)
     }
 
-    /// Returns whether the floor `gone` of a hidden source stands for removals from this very collection that have not
+    /// Returns whether a floor `gone` of a hidden source stands for removals from this very collection that have not
     /// arrived, and for no lost addition.
     pub(crate) fn misses_removals(&self, gone: Stamp) -> bool {
         let (head, traces) = (&self.content.head, self.sender.told.map(|told| &told.traces));
