@@ -118,6 +118,11 @@ impl Collection {
                 self.head.gone = self.head.gone.max(gone);
             }
         }
+        // Finality: the source deletes the key, and later has only a part of it. This node completes that part, and the
+        // source takes its floor. A third region would then bring the deleted members back.
+        if piece.extent != Extent::Changes && !merged.is_copying {
+            self.head.gone = self.head.gone.max(facts.missed_delete(piece.head.gone));
+        }
     }
 
     /// Compares the result with the state `before`, and with the piece.

@@ -140,3 +140,20 @@ fn counter_that_is_evicted_keeps_its_base_elsewhere() {
         assert_eq!(run(other, "GET {t}k", ms), ["501"], "{writer} {evictions}");
     }
 }
+
+#[test]
+fn deleted_member_stays_away_after_a_remainder_is_completed() {
+    let regions @ [us, eu, ap] = &[1, 2, 3].map(|id| node(id, 3, 1_000));
+    run(us, "SADD {t}k a", 1);
+    settle(&regions.each_ref(), 2);
+    run(us, "SADD {t}k deleted", 1_000);
+    run(eu, "DEL {t}k", 1_100);
+    run(eu, "SADD {t}k a", 1_200);
+    evict(eu, "{t}k", 1_200);
+    forget_early(eu, 10_000);
+    run(eu, "SADD {t}k a", 11_000);
+    let ms = settle_and_ask(&[eu, ap], 12_000);
+    send_all(us, ap, ms);
+    let ms = settle_and_ask(&regions.each_ref(), ms);
+    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a"]; 3]);
+}

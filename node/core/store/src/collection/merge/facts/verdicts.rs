@@ -103,6 +103,12 @@ impl Facts<'_> {
         told.map_or(Time::ZERO, |told| told.traces.deleted_until(self.key, u64::MAX))
     }
 
+    /// Returns the part of the source's floor `gone` that may stand for a delete which has not arrived here.
+    pub(crate) fn missed_delete(&self, gone: Stamp) -> Stamp {
+        let until = |told: &Told| told.traces.end_until(Trace::of_key(self.key), self.unseen_of(told, gone));
+        self.sender.told.and_then(until).map_or(Stamp::ZERO, |until| gone.min(Stamp::last_at(until)))
+    }
+
     /// Returns the time up to which this node has forgotten a delete of the key that the source may have missed.
     pub(crate) fn deleted_here(&self, head: &Head) -> Time {
         let unseen = || if self.content.can_vouch() { self.unseen_at_source(head, head.gone) } else { u64::MAX };
@@ -202,9 +208,7 @@ impl Facts<'_> {
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
     /// which has not arrived here. The source `has_had` the writes in question or not.
     fn doubt_of_key(&self, told: &Told, shape: Shape, has_had: bool, gone: Stamp) -> Stamp {
-        let unseen = [told.traces.latest(), told.traces.confirmed]
-            .map(|time| self.unseen_until(gone.min(Stamp::last_at(time)), true));
-        let (key, traces) = (Trace::of_key(self.key), &told.traces);
+        let (key, traces, unseen) = (Trace::of_key(self.key), &told.traces, self.unseen_of(told, gone));
         let form = Form { shape: shape as u8, lifetime: self.lifetime };
         let is_changed = traces.is_only_changed(key, form);
         let traced = if is_changed { traces.end_until(key, unseen) } else { traces.key_until(key, unseen) };
@@ -216,6 +220,12 @@ impl Facts<'_> {
         } else {
             traced
         }
+    }
+
+    /// Returns the regions of which the source's traces up to `gone` count: the unconfirmed, and the confirmed ones.
+    fn unseen_of(&self, told: &Told, gone: Stamp) -> [u64; 2] {
+        [told.traces.latest(), told.traces.confirmed]
+            .map(|time| self.unseen_until(gone.min(Stamp::last_at(time)), true))
     }
 
     /// Returns the regions with forgotten writes up to a stamp that may not have arrived; one bit for each id.
