@@ -233,12 +233,18 @@ impl Traces {
 
     /// As [`key_until`](Self::key_until), without the traces of changed collections.
     pub(crate) fn end_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
-        self.drop_until(key, regions).max(self.write_until(key, regions, Write::Delete))
+        self.until_any(key, regions, &[Write::Any, Write::Delete, Write::Set, Write::Expiry])
     }
 
-    /// As [`end_until`](Self::end_until), without deletes: other regions may hold what this node has had of the key.
+    /// As [`end_until`](Self::end_until), without the deletes that [have a time](Self::deleted_until). Other regions may
+    /// hold what this node has had of the key.
     pub(crate) fn drop_until(&self, key: Trace, regions: [u64; 2]) -> Option<Time> {
-        self.until_any(key, regions, &[Write::Any, Write::Set, Write::Expiry])
+        let is_timed = self.sketch.lost_bits() < Sketch::UNTIMED;
+        if is_timed {
+            self.until_any(key, regions, &[Write::Any, Write::Set, Write::Expiry])
+        } else {
+            self.end_until(key, regions)
+        }
     }
 
     /// As [`key_until`](Self::key_until), for a string with this stamp. Forgotten expiries count only if they may be

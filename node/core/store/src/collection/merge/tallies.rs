@@ -97,13 +97,16 @@ impl Meeting<'_> {
         has_news.then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
     }
 
-    /// Ends the cells before a delete that was forgotten here, if their share reaches across it.
+    /// Ends the terms before a delete that was forgotten here, if a share or an extension reaches across it.
     ///
     /// A write stays: otherwise the share is missing as a whole, and a remainder drops all up to its last increment.
+    /// Finality: a field would be judged by the stamp of its extension, as if it had only lapsed here.
     fn part_at_delete(&mut self, head: &Head, merged: &mut Merged) {
         let deleted = LazyCell::new(|| self.facts.deleted_here(head));
         let ended = self.doubtful(self.terms.gone).into_iter().filter(|term| term.time <= *deleted).max();
-        if let Some(term) = ended.filter(|term| self.sent.last_across(term.time).is_some()) {
+        let goes_on =
+            |term: &Stamp| self.sent.last_across(term.time).is_some() || self.sent.expiry_stamp() > Some(*term);
+        if let Some(term) = ended.filter(goes_on) {
             self.sent.bound(term);
             merged.note_removed(&self.member.name, term, true);
         }

@@ -3,7 +3,7 @@
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::Store;
 
-use super::{evict, forget_early, members, node, run, send_all, settle, settle_and_ask, tend};
+use super::{Link, evict, forget_early, members, node, run, send_all, settle, settle_and_ask, tend};
 
 /// Runs a cut between two regions that share what `before` writes. The first one runs `ending` and forgets it early,
 /// together with a much later `last`. The second one runs its commands just before and after `ending`. Returns both
@@ -156,4 +156,18 @@ fn deleted_member_stays_away_after_a_remainder_is_completed() {
     send_all(us, ap, ms);
     let ms = settle_and_ask(&regions.each_ref(), ms);
     assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a"]; 3]);
+}
+
+#[test]
+fn extension_does_not_bring_back_a_field_of_a_deleted_hash() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    run(eu, "HSETEX {t}k EX 100 FIELDS 1 a 1", 1);
+    settle(&[us, eu], 2);
+    run(us, "DEL {t}k", 1_000);
+    forget_early(us, 10_000);
+    run(eu, "HPERSIST {t}k FIELDS 1 a", 11_000);
+    Link::new(eu, us, 11_000).flow(11_000);
+    assert_eq!(run(us, "HLEN {t}k", 11_000), [":0"]);
+    let ms = settle_and_ask(&[us, eu], 12_000);
+    assert_eq!([us, eu].map(|store| run(store, "HLEN {t}k", ms)), [[":0"]; 2]);
 }
