@@ -334,6 +334,7 @@ fn set_ends_as_on_one_server_if_each_write_is_forgotten_before_the_next() {
 fn emptied_set_with_a_new_expiry_ends_no_member_that_was_added_after_that_expiry() {
     let cart = Commands { deeds: &["SADD a; EXPIRE 100", "SREM a b", "SADD c"], ..CARTS[0] };
     let mut sequences = Sequences::staged(&cart, FORGETFUL);
+    // The expiry comes first. A member from before it can still be lost: see the limits in `docs/merge.md`.
     sequences.all.retain(|(_, steps)| steps[0].1 == 0);
     check_readers(&cart, &sequences, (2..WAYS).step_by(4));
 }
