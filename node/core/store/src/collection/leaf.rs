@@ -79,6 +79,10 @@ impl<'a> Member<'a> {
     pub(super) fn trace(self, key: Trace, traces: &mut Vec<Trace>) {
         let (tally, authors) = (Tally::of(Some(self)), self.authors());
         let until = |time| key.until(time).of_member(&self.name, authors);
+        // Later increments have ended nothing.
+        if let Some(reset) = tally.reset().filter(|reset| self.value.is_some() && tally.has_only_grown(reset.time)) {
+            return traces.extend(until(reset.time).map(Trace::of_overwrite));
+        }
         let Some(shares) = tally.drained_shares() else { return traces.extend(until(self.removed_at())) };
         traces.extend(tally.reset().into_iter().flat_map(|reset| until(reset.time)));
         traces.extend(shares.flat_map(|last| until(last.time).map(move |it| it.of_share(last.origin.region()))));

@@ -1,4 +1,4 @@
-//! The traces of a collection that is forgotten early, although no client has deleted it: it has run empty, or is
+//! The traces of a collection that is forgotten early, although its latest write is no delete: it has run empty, or is
 //! evicted.
 //!
 //! They say that its key was only [changed](Trace::changed), and what those changes have ended. Another node's
@@ -29,9 +29,8 @@ impl<'a> Leaving<'a> {
     pub(crate) fn of(stored: Stored<'a>, kind: Kind, unsent: Unsent) -> Option<Self> {
         let it = Self { stored, head: stored.head(), kind, unsent };
         // Finality: each of these may end members of which there is no change here.
-        let may_end_more = it.is_deleted() && (!it.is_emptied() || it.head.expiry.is_some())
-            || (it.is_drained() || it.resent().is_some()) && !it.is_emptied()
-            || it.head.lacks.iter().any(|lacked| unsent.has(lacked));
+        let may_end_more =
+            it.resent().is_some() && !it.is_emptied() || it.head.lacks.iter().any(|lacked| unsent.has(lacked));
         // Traces cannot describe a trim of a stream, nor a patch.
         (!(may_end_more || stored.shape() == Shape::Stream || stored.shape().is_patched())).then_some(it)
     }
@@ -96,8 +95,9 @@ impl<'a> Leaving<'a> {
             let writes = all().chain(all().next().is_none().then(|| head.greatest()));
             traces.extend(writes.map(|write| by(key.until(head.cleared.time), write).of(Write::Delete)));
         }
-        if self.has_ended_all_settled() {
-            let drained = key.until(head.cleared.time.max(self.unsent.after));
+        let ended = self.has_ended_all_settled().then_some(self.unsent.after);
+        if ended.is_some() || self.is_drained() {
+            let drained = key.until(head.cleared.time.max(ended.unwrap_or_default()));
             traces.extend(unsettled().map(|write| by(drained, write).of(Write::Drain)));
         }
         traces
@@ -105,11 +105,13 @@ impl<'a> Leaving<'a> {
 
     /// Returns whether the traces of members say all that a write has ended.
     ///
-    /// A write stays: a region that misses the dropped write of a third one drops the key, and fetches it there.
+    /// A write stays: the trace of a member that a third region has overwritten would remove it there, too. So a region
+    /// that misses such a write drops the key, and fetches it.
     fn is_described(&self, write: Stamp) -> bool {
-        let has_only_removed =
-            self.kind == Kind::Tombstone || self.stored.view().is_empty() && write.time > self.head.lost;
-        self.unsent.has(write) || has_only_removed && self.is_unsettled(write) && !self.head.lacks.covers(write)
+        let writes = Unsent { region: write.origin.region(), ..self.unsent };
+        let is_here = self.kind == Kind::Tombstone || write.time > self.head.lost;
+        self.unsent.has(write)
+            || is_here && writes.has(write) && !self.head.lacks.covers(write) && !self.stored.is_overwritten_by(writes)
     }
 
     /// Returns whether every settled write has ended, and some region may not know that from the removed members.
@@ -129,9 +131,9 @@ impl<'a> Leaving<'a> {
         !self.is_emptied() || self.head.expiry.is_some() && self.has_new_expiry()
     }
 
-    /// A drain only keeps the expiry that it has seen, and so does each write that outlasts it.
+    /// An expiry that a write has only [kept](Head::kept) is not new.
     fn has_new_expiry(&self) -> bool {
-        self.is_described(self.head.expiry_given()) && !(self.is_drained() && self.head.expiry_stamp == Stamp::ZERO)
+        self.head.expiry_stamp > Stamp::ZERO && self.is_described(self.head.expiry_given())
     }
 
     /// Returns the stamp at which an empty collection was sent again, if some region may lack that copy.

@@ -85,9 +85,18 @@ impl Stored<'_> {
     pub(super) fn visit_ended(&self, unsent: Unsent, mut visit: impl FnMut(Member<'_>) -> bool) {
         let is_ended = |member: &Member<'_>| match member.value {
             None => member.stamp.time > unsent.after,
-            Some(_) => member.has_write(|it| unsent.has(it)) && !only_adds(self.shape(), *member, unsent.after),
+            Some(_) => self.overwrites(unsent, *member),
         };
         self.view().changes(&Place::default(), (unsent.after, 0), |members| members.filter(is_ended).all(&mut visit));
+    }
+
+    /// Returns whether one of these writes may have overwritten a member.
+    pub(super) fn is_overwritten_by(&self, writes: Unsent) -> bool {
+        self.view().has_change(writes.after, |member| member.value.is_some() && self.overwrites(writes, member))
+    }
+
+    fn overwrites(&self, writes: Unsent, member: Member<'_>) -> bool {
+        member.has_write(|it| writes.has(it)) && !only_adds(self.shape(), member, writes.after)
     }
 }
 

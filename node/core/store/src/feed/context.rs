@@ -94,14 +94,20 @@ impl Context<'_> {
     /// Returns whether a write may belong to a third region's transaction that is still on its way to the consumer.
     #[inline]
     pub(super) fn is_on_its_way(&self, stripe: &Stripe, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
-        let time = time.min(stripe.table(slot).joint);
-        // The frontier would not do: it has passed a region that returns. A consumer reports the end of time until it
-        // knows that it shares slots with the origin.
-        let reported = || self.matrix.reported(self.consumer).map(|row| row.at(origin));
-        self.other_region().is_some_and(|region| region != origin.region())
+        self.other_region().is_some()
             && !self.is_in_scope(origin)
-            && time > reported().filter(|time| *time < Time::MAX).unwrap_or_default()
+            // The frontier would not do: it has passed a region that returns.
+            && !self.has_reported(Stamp { time: time.min(stripe.table(slot).joint), origin })
             && !self.answers_for(origin, slot)
+    }
+
+    /// Returns whether a write is of the consumer's region, or the consumer has reported that it has seen the write.
+    #[inline]
+    pub(super) fn has_reported(&self, Stamp { time, origin }: Stamp) -> bool {
+        // A consumer reports the end of time until it knows that it shares slots with the origin.
+        let reported =
+            || self.matrix.reported(self.consumer).map(|row| row.at(origin)).filter(|time| *time < Time::MAX);
+        origin.region() == self.consumer.region() || time <= reported().unwrap_or_default()
     }
 
     /// Returns whether the consumer copies this node within its region.

@@ -214,11 +214,28 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     #[inline(always)]
     fn needs_slot(&self, slot: Slot, entry: Entry<'_>, stamp: Stamp) -> bool {
         let Some(stored) = self.has_third.then(|| self.stripe.stored(entry)).flatten() else { return false };
-        let (traces, settings) = (self.stripe.knowledge.traces(slot), &self.stripe.settings);
-        let confirmed = || settings.confirmed().max(settings.frontier());
-        traces.is_some_and(|traces| needs_traces(traces, entry.key(), &stored.head(), stamp, confirmed()))
+        self.stripe
+            .knowledge
+            .traces(slot)
+            .is_some_and(|traces| self.needs_traces(traces, entry.key(), &stored.head(), stamp))
             || self.would_divide(slot, &stored, stamp)
             || self.context.relay.gaps_in(self.stripe, slot, entry, |it| it.time > self.seen.at(slot, it.origin)) != 0
+    }
+
+    /// Returns whether a stamp creates or resends a collection, and the consumer may not have seen all up to its floor.
+    /// If the key has a trace, that holds for a remainder with any floor.
+    ///
+    /// A write stays: the traces say what was forgotten, and which region wrote it. Without them, a consumer that is
+    /// behind any region would doubt its members.
+    #[cold]
+    fn needs_traces(&self, traces: &Traces, key: &[u8], head: &Head, stamp: Stamp) -> bool {
+        let (settings, floor) = (&self.stripe.settings, head.gone.time);
+        // What is confirmed may not have reached a region that is just back.
+        let is_unseen = |write: Stamp| !self.context.has_reported(Stamp { time: write.time.min(floor), ..write });
+        let is_behind =
+            || floor > settings.frontier() && (floor > settings.confirmed() || head.latest.iter().any(is_unseen));
+        stamp <= head.born.max(head.resent)
+            && (is_behind() || head.is_partial() && traces.has_key(Trace::of_key(key), u64::MAX))
     }
 
     /// Returns whether the piece for a stamp would bring or hide a part of a third region's change. A piece of recent
@@ -407,18 +424,6 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             self.bytes += self.context.emit_if_expired(self.stripe, slot, entry, seen, &mut self.emit);
         }
     }
-}
-
-/// Returns whether a stamp resends a collection with a floor that is not `confirmed`. If the key has a trace, that also
-/// holds for a creation, and for a remainder with any floor.
-///
-/// A write stays: the traces say what was forgotten, and which region wrote it. Without them, a consumer that is behind
-/// any region would doubt its members.
-#[cold]
-fn needs_traces(traces: &Traces, key: &[u8], head: &Head, stamp: Stamp, confirmed: Time) -> bool {
-    let (is_copy, is_unconfirmed) = (stamp <= head.born.max(head.resent), head.gone.time > confirmed);
-    is_copy && (is_unconfirmed || head.is_partial()) && traces.has_key(Trace::of_key(key), u64::MAX)
-        || is_unconfirmed && stamp == head.resent
 }
 
 /// Returns whether two items name writes of one origin to one address, in this order.

@@ -16,8 +16,9 @@
 //! regions that made its forgotten writes. So nothing is in doubt at a node that has seen those regions: a region that
 //! has only evicted a value causes no doubt where the value was written.
 //!
-//! The last bits of a hash say what sort of [`Write`] it was, or [which share](Trace::of_share) a drain has ended. They
-//! are the first to be lost, and add no matches by chance after that. The trace then counts as one of any write.
+//! The last bits of a hash say what sort of [`Write`] it was, [which share](Trace::of_share) a drain has ended, or that
+//! a member was [overwritten](Trace::of_overwrite). They are the first to be lost, and add no matches by chance after
+//! that. The trace then counts as one of any write.
 //!
 //! A collection that was only changed leaves its traces under another hash of the key, and those of its [`Form`]. They
 //! do not put a collection of that form in doubt.
@@ -157,6 +158,12 @@ impl Trace {
         Self { hash: self.hash ^ (Sketch::LAST_HASH_BIT * u64::from(region.number())), ..self }
     }
 
+    /// Returns this trace of a member for a write that has given it a new value. Its time is that of the write.
+    pub(crate) const fn of_overwrite(self) -> Self {
+        // A share has the id of its region, which is lower.
+        Self { hash: self.hash ^ (Sketch::LAST_HASH_BIT * 64), ..self }
+    }
+
     /// Returns this trace for a write that has ended nothing after a time.
     pub(crate) const fn until(self, until: Time) -> Self {
         Self { until, ..self }
@@ -203,6 +210,35 @@ impl Traces {
     /// Returns the time up to which the `writers` may have ended what the `authors` have written to a member of a key.
     pub(crate) fn member_until(&self, key: &[u8], name: &[u8], writers: u64, authors: u64) -> Option<Time> {
         let key = Trace::of_key(key);
+        self.removed_until(key, name, writers, authors).max(self.overwritten_until(key, name, writers))
+    }
+
+    /// Returns whether one of the `writers` may have ended a member's `term`. An overwrite counts only if its region is
+    /// among those that the holder of the term is `behind` at that time.
+    ///
+    /// A write stays: a region overwrites a member, sends that, and evicts it. The trace is of this very write.
+    pub(crate) fn has_ended(
+        &self,
+        (key, name): (&[u8], &[u8]),
+        term: Stamp,
+        writers: u64,
+        behind: impl Fn(Time) -> u64,
+    ) -> bool {
+        let key = Trace::of_key(key);
+        let has_overwritten = |writer: u64| {
+            let until = self.overwritten_until(key, name, writer);
+            until.is_some_and(|until| term.time <= until && behind(until) & writer != 0)
+        };
+        self.removed_until(key, name, writers, bit(term.origin.region())) >= Some(term.time)
+            || regions_in(self.writers[Kind::Member as usize] & writers).map(bit).any(has_overwritten)
+    }
+
+    fn overwritten_until(&self, key: Trace, name: &[u8], writers: u64) -> Option<Time> {
+        let traces = key.of_member(name, self.writers[Kind::Member as usize] & writers);
+        traces.filter_map(|trace| self.sketch.time_of(trace.of_overwrite().hash)).max()
+    }
+
+    fn removed_until(&self, key: Trace, name: &[u8], writers: u64, authors: u64) -> Option<Time> {
         let with_shares = |trace: Trace| regions_in(authors).map(move |author| trace.of_share(author)).chain([trace]);
         let traces = key.of_member(name, self.writers[Kind::Member as usize] & writers).flat_map(with_shares);
         let drained = self.exactly_until(key, [writers; 2], Write::Drain);
@@ -293,6 +329,11 @@ impl Traces {
     /// Returns the time of a key's trace [of a loss](Trace::of_loss).
     pub(crate) fn loss_until(&self, key: Trace) -> Option<Time> {
         self.may_have_members().then(|| self.sketch.time_of(key.of_loss().hash))?
+    }
+
+    /// Returns whether a write to a key may be part of such a loss, and nothing `untraced` can have ended it.
+    pub(crate) fn has_lost(&self, key: &[u8], write: Stamp, untraced: Untraced) -> bool {
+        write > untraced.stamp && self.loss_until(Trace::of_key(key)) >= Some(write.time)
     }
 
     /// Returns the time of the latest trace of such a write by one of these regions, if the traces still tell writes

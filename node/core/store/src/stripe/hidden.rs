@@ -38,10 +38,7 @@ impl Stripe {
         let stored = self.stored(held).filter(|stored| is_asked && !stored.view().is_empty());
         stored.map(|stored| stored.head()).is_some_and(|head| {
             let is_later = |write: Stamp| write.origin.region() == own && write.time > head.missing();
-            head.is_lacking()
-                && !head.lacks.0.is_empty()
-                && head.latest.iter().any(is_later)
-                && self.fetches(key, self.knowledge.hlc.last())
+            head.is_lacking() && head.latest.iter().any(is_later) && self.fetches(key, self.knowledge.hlc.last())
         })
     }
 

@@ -397,14 +397,15 @@ impl Stripe {
         self.counters.dropped_in_doubt += u64::from(is_value);
     }
 
-    /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
-    /// Others, up to `lost`, may have been dropped there before they came here. Returns whether it has changed.
+    /// Deals with a collection that the source of a whole slot did not send. If there is a `doubt`, its members may
+    /// have ended `until` a time. Others, up to `lost`, may have been dropped there before they came here. Returns
+    /// whether it has changed.
     pub(super) fn doubt_collection(
         &mut self,
         slot: Slot,
         key: &[u8],
         end: WholeEnd<'_>,
-        doubt: Time,
+        [doubt, until]: [Time; 2],
         lost: Time,
     ) -> bool {
         let at = self.address(slot, key);
@@ -416,8 +417,8 @@ impl Stripe {
         // the collection lacks a part here, a third region could bring that member.
         let traces = end.told.map(|told| &told.traces).filter(|traces| traces.may_have_members());
         let floor = traces.map_or(end.floor, |traces| end.floor.max(Stamp::last_at(traces.latest())));
-        if doubt > Time::ZERO && stored.has_any_until(doubt.max(lost)) {
-            self.drop_older(at, key, doubt.max(lost), WholeEnd { floor, ..end });
+        if doubt > Time::ZERO && stored.has_any_until(until) {
+            self.drop_older(at, key, until, WholeEnd { floor, ..end });
             if is_value && (is_lost && end.source == Source::Region || self.is_listed_for(key, end)) {
                 self.ask_for(slot, key, before.top, end.now);
             }
@@ -429,7 +430,7 @@ impl Stripe {
         self.change_collection(at, key, |collection: &mut Collection| {
             match stamp {
                 // Agreement: a region that has the lost writes finds them missing in this copy, and sends its own.
-                Some(stamp) if doubt == Time::ZERO && (has_older || !fetches) => collection.resend(stamp),
+                Some(stamp) if has_older || doubt == Time::ZERO && !fetches => collection.resend(stamp),
                 Some(stamp) => collection.begin_anew(lost, stamp, fetches),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),

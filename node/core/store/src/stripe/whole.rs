@@ -281,7 +281,9 @@ impl Stripe {
             if let Some(until) = part {
                 self.doubt_part(self.address(slot, &key), &key, end, (end.had, until), lost > Time::ZERO);
             }
-            has_changed |= part.is_some() || self.doubt_collection(slot, &key, end, doubt, lost);
+            // A write stays: a region deletes a key, adds to it, and evicts it. Traces say what those writes ended.
+            let until = if judge.changed.contains(&key[..]) { doubt } else { doubt.max(lost) };
+            has_changed |= part.is_some() || self.doubt_collection(slot, &key, end, [doubt, until], lost);
         }
         has_changed
     }

@@ -28,7 +28,8 @@ pub(super) struct Terms<'a> {
 }
 
 impl Terms<'_> {
-    /// As [`Facts::has_seen`], for a write under `gone`, except for a failed primary's write that has never arrived.
+    /// As [`Facts::has_seen`], for a write under `gone`, except for a failed primary's or an
+    /// [evicted](Facts::may_have_lost) write that has never arrived.
     ///
     /// Agreement: a primary is cut off, the base of `seen` passes its last write, and it returns the write. The head
     /// shows that the write has not been here, and a source that has seen all removals vouches for it.
@@ -37,7 +38,9 @@ impl Terms<'_> {
         let is_same = !self.is_new && self.before.named == facts.content.head.named && !self.before.awaits_creation();
         let is_unnamed = || is_same && self.before.leaves_out(write) && !self.before.is_partial();
         let is_vouched = || self.can_vouch && facts.source_is_as_current(Time::ZERO, self.gone);
-        facts.has_seen(write) && (facts.has_origin_watermark(write) || !(is_unnamed() && is_vouched()))
+        facts.has_seen(write)
+            && !facts.may_have_lost(write)
+            && (facts.has_origin_watermark(write) || !(is_unnamed() && is_vouched()))
     }
 }
 
@@ -177,6 +180,7 @@ impl Collection {
                     is_old
                         && held.stamp.origin.region() != member.stamp.origin.region()
                         && facts.has_origin_watermark(member.stamp)
+                        && !facts.may_have_lost(member.stamp)
                         && !(can_vouch && facts.source_is_as_current(Time::ZERO, gone))
                 };
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());

@@ -2,7 +2,7 @@
 
 use clock::{Stamp, Time};
 
-use super::Facts;
+use super::{Facts, Merged};
 use crate::{
     collection::{
         Collection,
@@ -27,6 +27,16 @@ impl Collection {
             && before.born > self.head.cleared
             && !before.is_lacking()
             && (!facts.has_region_watermark(Stamp { time: Time::ZERO.next(), ..born }) || is_returning())
+    }
+
+    /// Returns whether a piece has brought a write that counted as seen, and only to this node.
+    ///
+    /// Agreement: a region evicts the write, and takes the copy of this node without it. No feed owes it that write.
+    pub(super) fn has_found_lost(&self, before: &Head, facts: &Facts<'_>, merged: &Merged) -> bool {
+        let was_lost = |write: &Stamp| facts.may_have_lost(*write) && facts.has_seen(*write);
+        self.head.resent == before.resent
+            && facts.own_region_if_only_peer().is_none()
+            && merged.stamps.iter().flatten().any(was_lost)
     }
 
     /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has
@@ -61,7 +71,7 @@ impl Collection {
             let is_other_sum =
                 !held.tally.is_empty() && sent.is_some_and(|it| it.value.is_some() && it.value != held.value);
             write > dropped.max(self.head.base)
-                && (write > piece.head.gone || is_other_sum)
+                && (write > piece.head.gone || is_other_sum || facts.source_may_have_lost(write))
                 && !sent.is_some_and(|sent| sent.has_write(|it| it == write))
                 && facts.source_has_seen(write)
         };

@@ -76,7 +76,10 @@ impl Collection {
         self.take_lost(piece, &before, facts, &mut merged);
         if self.head.is_lacking() && !adopts {
             // Finality: a hidden collection removes no member in doubt. A copy without that write would undo it.
-            merged.unsettled.iter().filter_map(|member| member.doubted).for_each(|write| self.head.lack(write));
+            // A write stays: the floor of a changed key refuses such a copy. A lack would hide the key in all regions.
+            let floor = self.head.gone.min(facts.changed_until());
+            let doubted = merged.unsettled.iter().filter_map(|member| member.doubted);
+            doubted.filter(|write| *write > floor).for_each(|write| self.head.lack(write));
         }
         self.note_new_lacks(&known_lacks, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);
@@ -135,6 +138,7 @@ impl Collection {
         merged.is_regained |= has_patches && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.is_missed |= self.is_missed_by(piece, facts)
+            || self.has_found_lost(before, facts, merged)
             || self.meets_newcomer(piece, before, facts)
             || self.outlasts_remainder(piece, before, merged);
         if piece.head.dropped.max(before.dropped) > Time::ZERO {

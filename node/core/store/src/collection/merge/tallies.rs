@@ -36,7 +36,11 @@ impl Collection {
     ) {
         let (head, held) = (&mut self.head, Tally::of(self.members.view().member(&member.name)));
         let mut meeting = Meeting { member, sent: Tally::of(Some(member)), held, terms, facts };
+        meeting.sent.clear(head.cleared);
+        let parted = meeting.part_at_delete(head);
         let Some(is_removed) = meeting.admit(head, merged) else { return };
+        // A tally that is refused gets no answer. The source would send it again, without end.
+        parted.into_iter().for_each(|term| merged.note_removed(&member.name, term, true));
         let Meeting { sent, held, .. } = meeting;
         if let Some((last, reset)) = sent.reset().and_then(|reset| Some((held.straddling(reset)?, reset))) {
             merged.note_if_concurrent(Clash::Increment, last, reset, facts);
@@ -80,8 +84,6 @@ impl Meeting<'_> {
     /// Returns whether a term counts as removed because of its trace.
     fn admit(&mut self, head: &mut Head, merged: &mut Merged) -> Option<bool> {
         let Self { terms, facts, .. } = *self;
-        self.sent.clear(head.cleared);
-        self.part_at_delete(head, merged);
         // Finality: this node evicts a share, and then gets a drain that takes the share. If the taken share were
         // dropped as idle, the nodes that get the drain from here would go on counting its increments.
         let missing = if head.is_partial() { head.missing().max(head.dropped) } else { Time::ZERO };
@@ -97,19 +99,17 @@ impl Meeting<'_> {
         has_news.then(|| self.admit_to_hidden(head, doubtful))?.map(|()| false)
     }
 
-    /// Ends the terms before a delete that was forgotten here, if a share or an extension reaches across it.
+    /// Ends the terms before a delete that was forgotten here, if a share or an extension reaches across it. Returns
+    /// the latest of those terms.
     ///
     /// A write stays: otherwise the share is missing as a whole, and a remainder drops all up to its last increment.
     /// Finality: a field would be judged by the stamp of its extension, as if it had only lapsed here.
-    fn part_at_delete(&mut self, head: &Head, merged: &mut Merged) {
+    fn part_at_delete(&mut self, head: &Head) -> Option<Stamp> {
         let deleted = LazyCell::new(|| self.facts.deleted_here(head));
         let ended = self.doubtful(self.terms.gone).into_iter().filter(|term| term.time <= *deleted).max();
         let goes_on =
             |term: &Stamp| self.sent.last_across(term.time).is_some() || self.sent.expiry_stamp() > Some(*term);
-        if let Some(term) = ended.filter(goes_on) {
-            self.sent.bound(term);
-            merged.note_removed(&self.member.name, term, true);
-        }
+        ended.filter(goes_on).inspect(|term| self.sent.bound(*term))
     }
 
     /// Returns whether the terms from before the remainder's time count. A write that was dropped here may have ended

@@ -3,12 +3,26 @@
 use clock::{Stamp, Time};
 
 use super::Facts;
-use crate::{collection::head::Head, knowledge::Source, progress::is_real, records::bit};
+use crate::{
+    collection::head::Head,
+    knowledge::Source,
+    progress::is_real,
+    records::{bit, regions_in},
+};
 
 impl Facts<'_> {
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     pub(crate) fn has_seen(&self, stamp: Stamp) -> bool {
         self.here.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp) || self.is_repeated(stamp)
+    }
+
+    /// Returns whether a write may count as seen although it has never come here. Only traces show if it has ended.
+    ///
+    /// A write stays: a region evicts an addition, forgets that early, and passes on its watermark. A third region has
+    /// the member, which would pass for removed here.
+    pub(crate) fn may_have_lost(&self, write: Stamp) -> bool {
+        let &Self { here, slot, key, .. } = self;
+        here.traces(slot).is_some_and(|traces| traces.has_lost(key, write, here.floor_parts(slot).untraced()))
     }
 
     /// Returns whether a watermark of the stamp's own origin has covered it. Unlike [`has_seen`](Self::has_seen), this
@@ -22,6 +36,12 @@ impl Facts<'_> {
         let (here, region) = (self.here, origin.region());
         let is_heir = region == here.origin().region() && self.sender.source == Source::Region;
         is_heir || time <= here.seen().least_of_regions(self.slot, bit(region))
+    }
+
+    /// Returns those of some regions that no watermark has covered up to a time, with one bit for each id.
+    pub(super) fn without_watermark(&self, regions: u64, time: Time) -> u64 {
+        let is_behind = |region: &u64| self.here.seen().least_of_regions(self.slot, *region) < time;
+        regions_in(regions).map(bit).filter(is_behind).sum()
     }
 
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.

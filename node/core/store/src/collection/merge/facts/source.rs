@@ -39,7 +39,7 @@ impl Facts<'_> {
     }
 
     /// As [`source_has_seen`](Self::source_has_seen), for the source of a whole copy, except for a failed primary's
-    /// write that has never arrived there.
+    /// or an [evicted](Self::source_may_have_lost) write that has never arrived there.
     ///
     /// A write stays: the last write of a failed primary reaches one region, and the watermark of its successor
     /// reaches another. That region does not name the write, and an older member shows that it has not forgotten the key.
@@ -47,7 +47,14 @@ impl Facts<'_> {
         let has_watermark = |seen: &Seen| time <= seen.at(origin) && seen.at(origin) > seen.base();
         let is_older = |member: Member<'_>| member.value.is_some() && member.stamp < write;
         let is_missed = || self.content.head.leaves_out(write) && self.content.leaf.members().any(is_older);
-        self.source_has_seen(write) && (self.sender.seen.is_none_or(has_watermark) || !is_missed())
+        self.source_has_seen(write)
+            && !self.source_may_have_lost(write)
+            && (self.sender.seen.is_none_or(has_watermark) || !is_missed())
+    }
+
+    /// As [`may_have_lost`](Self::may_have_lost), for the source.
+    pub(crate) fn source_may_have_lost(&self, write: Stamp) -> bool {
+        self.sender.told.is_some_and(|told| told.traces.has_lost(self.key, write, told.untraced))
     }
 
     /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.

@@ -76,8 +76,8 @@ impl Facts<'_> {
 
     /// Returns whether the source has a trace of a write by one of these regions that may have ended a member's `term`.
     pub(crate) fn source_has_trace(&self, name: &[u8], regions: u64, term: Stamp) -> bool {
-        let until = |told: &Told| told.traces.member_until(self.key, name, regions, bit(term.origin.region()));
-        self.sender.told.and_then(until) >= Some(term.time)
+        let behind = |time| self.unseen_until(Stamp::last_at(time), true) | self.without_watermark(regions, time);
+        self.sender.told.is_some_and(|told| told.traces.has_ended((self.key, name), term, regions, behind))
     }
 
     /// Returns whether this node has the trace of a drain that took a member's `term`.
@@ -155,10 +155,10 @@ impl Facts<'_> {
     /// Returns whether a member has the trace of a write up to a `floor` that may be later than its `value`.
     pub(crate) fn is_traced(&self, name: &[u8], value: Stamp, head: &Head, floor: Stamp, can_vouch: bool) -> bool {
         self.here.traces(self.slot).is_some_and(|traces| {
-            let unseen = if can_vouch { self.unseen_at_source(head, floor) } else { u64::MAX };
+            let unseen = |floor| if can_vouch { self.unseen_at_source(head, floor) } else { u64::MAX };
             // A write stays: a region removes a member and adds it again. Its own removal cannot be the later change.
-            let writers = unseen & self.here.writers_since(self.slot, value.time);
-            traces.member_until(self.key, name, writers, bit(value.origin.region())) >= Some(value.time)
+            let writers = unseen(floor) & self.here.writers_since(self.slot, value.time);
+            traces.has_ended((self.key, name), value, writers, |time| unseen(Stamp::last_at(time)))
         })
     }
 
