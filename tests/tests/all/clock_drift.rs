@@ -22,6 +22,7 @@ fn node_with_a_wrong_clock_refuses_writes_until_it_agrees() {
         let place = lab.regions[0].place(&replica.addr);
         for (offset, is_off) in [("-2s", true), ("0s", false)] {
             let region = &mut lab.regions[0];
+            let epoch = cluster_status(&region.nodes[place])?["epoch"].as_u64();
             region.nodes[place].set_clock_offset(offset)?;
             region.nodes[place].kill()?;
             region.nodes[place].restart()?;
@@ -30,7 +31,9 @@ fn node_with_a_wrong_clock_refuses_writes_until_it_agrees() {
             until(&format!("{} has compared clocks", node.name), || {
                 let status = cluster_status(node)?;
                 let known = status["clock_offsets"].as_array().map_or(0, Vec::len);
-                Ok((known == 3 && status["clock_outvoted"] == is_off).then_some(()))
+                // A failover is undone if it comes before the map has the restart.
+                let is_in_map = status["epoch"].as_u64() > epoch;
+                Ok((is_in_map && known == 3 && status["clock_outvoted"] == is_off).then_some(()))
             })?;
             check_as_primary(lab, place, &primary.addr, is_off)?;
         }
