@@ -80,7 +80,7 @@ impl Judge<'_> {
         self.untraced.and_then(|(told, _)| told.traces.key_until(Trace::of_key(key), self.behind)).unwrap_or_default()
     }
 
-    /// Returns whether a string with this stamp was replaced in a region that the source declines to relay.
+    /// Returns whether a value with this stamp was replaced in a region that the source declines to relay.
     ///
     /// Finality: as for [a fill](Self::fill_until).
     pub(super) fn is_replaced(&self, key: &[u8], stamp: Stamp) -> bool {

@@ -199,11 +199,11 @@ impl Stripe {
         !gone.is_empty()
     }
 
-    /// Drops the unsent strings that a declined region [has replaced](Judge::is_replaced). Returns whether there were any.
+    /// Drops the unsent values that a declined region [has replaced](Judge::is_replaced). Returns whether it drops any.
     fn drop_declined(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>) -> bool {
-        let is_string = |entry: Entry<'_>| entry.kind() == Kind::Value && !(entry.is_collection() || entry.is_fill());
+        let is_value = |entry: Entry<'_>| entry.kind() == Kind::Value && !entry.is_fill();
         let gone = self.handles_where(slot, |entry| {
-            is_string(entry) && !kept.contains(entry.key()) && judge.is_replaced(entry.key(), entry.stamp())
+            is_value(entry) && !kept.contains(entry.key()) && judge.is_replaced(entry.key(), entry.stamp())
         });
         self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_value(Address { slot, hash: self.hash_of(*handle) }, *handle));

@@ -159,7 +159,7 @@ macro_rules! shows_in_collections {
 shows_in_collections! {
     detects_a_creation_that_replaces_another: OneCreationWins 6,
     detects_a_last_removal_that_deletes: EmptyDeletes 10,
-    detects_a_write_that_takes_a_dropped_key_for_a_new_one: IgnoresDrop 139,
+    detects_a_write_that_takes_a_dropped_key_for_a_new_one: IgnoresDrop 235,
     detects_an_absent_key_that_lacks_nothing: NoLost 23,
     detects_trust_in_any_whole_copy: AnySource 4,
     detects_changes_that_are_served_before_their_creation: ServesTail 24,

@@ -438,3 +438,19 @@ fn string_ends_if_the_write_of_a_declined_region_has_replaced_its_delete() {
         assert_eq!(read(&us, b"{t}k", ms), read(&asia, b"{t}k", ms));
     }
 }
+
+#[test]
+fn collection_ends_if_the_delete_of_a_declined_region_has_replaced_its_removal() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    ["SADD {t}evicted a", "SADD {t}k a b"].into_iter().for_each(|line| _ = run(&eu, line, 1));
+    settle(&[&us, &eu, &asia], 2);
+    run(&eu, "SREM {t}k a", 10);
+    ["DEL {t}k", "SADD {t}evicted b"].into_iter().for_each(|line| _ = run(&asia, line, 20));
+    Link::new(&asia, &eu, 20).flow(20);
+    evict(&eu, "{t}evicted", 21);
+    forget_early(&eu, 22);
+    Link::new(&eu, &us, 23).flow(23);
+    assert_eq!(members(&us, 23), [""; 0]);
+    let ms = settle_and_ask(&[&us, &eu, &asia], 30);
+    assert_eq!([&us, &eu, &asia].map(|store| run(store, "EXISTS {t}k", ms)), [[":0"]; 3]);
+}
